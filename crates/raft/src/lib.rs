@@ -48,7 +48,7 @@ pub use log_store::{
 };
 pub use member::Member;
 pub use protocol::message::{gone, group_of};
-pub use rebuild::{RebuiltLog, force_sole_voter, withdraw};
+pub use rebuild::{RebuiltLog, force_sole_voter, skip_to_term, withdraw};
 pub use state_machine::{CommittedEntry, Frozen, ProposalOwner, Rejection, StateMachine};
 pub use status::{Role, Status};
 pub use stored::StoredMembers;

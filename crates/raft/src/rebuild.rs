@@ -18,7 +18,7 @@ use crate::bindings::entry::{Body, without_membership};
 use crate::bindings::log::Log;
 use crate::bindings::types::{Membership, RaftVote, StoredMembership, raft_log_id};
 use crate::erased::DynLogStore;
-use crate::ids::{GroupId, LogId};
+use crate::ids::{GroupId, LogId, ReplicaId};
 use crate::log_store::{LogChange, LogStore, NOBODY, SnapshotMeta, SnapshotReader, SnapshotWriter, StoredEntry};
 use crate::member::{Member, encode_stored};
 use crate::protocol::codec::encode_vote;
@@ -127,6 +127,17 @@ pub async fn withdraw<L: LogStore>(
     }
     replace_log(store, group, (last, membership), chunks).await?;
     store.submit_and_wait(group, LogChange::Sync).await
+}
+
+/// Makes a replica that is not open hold its next election after `term`. Does nothing for a replica that has never voted.
+///
+/// # Errors
+/// If the log is damaged or cannot be written.
+pub async fn skip_to_term<L: LogStore>(store: &L, group: GroupId, me: ReplicaId, term: u64) -> io::Result<()> {
+    if term == 0 || store.load(group)?.term().is_none_or(|stored| stored >= term) {
+        return Ok(());
+    }
+    store.submit_and_wait(group, LogChange::Vote(encode_vote(&RaftVote::new(term, me.0)))).await
 }
 
 /// Writes a snapshot, and purges the log that it covers.

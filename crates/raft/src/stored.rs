@@ -17,6 +17,7 @@ const READ_BYTES_MAX: usize = 1 << 20;
 pub struct StoredMembers {
     configs: Vec<BTreeSet<ReplicaId>>,
     members: BTreeMap<ReplicaId, Member>,
+    committed_index: u64,
 }
 
 impl StoredMembers {
@@ -34,7 +35,8 @@ impl StoredMembers {
         let snapshot = store.newest_snapshot(group)?.map(|(meta, _)| meta);
         if let Some(meta) = &snapshot {
             let stored = decode_stored(meta.membership.clone());
-            newest = Self::of(stored.ok_or_else(|| damaged("a snapshot's members cannot be read"))?.membership());
+            let stored = stored.ok_or_else(|| damaged("a snapshot's members cannot be read"))?;
+            newest = Self::of(stored.membership(), stored.log_id().as_ref().map_or(0, |id| id.index));
         }
         let log = store.load(group)?;
         let covered = snapshot.map(|meta| meta.last).max(log.purged);
@@ -46,20 +48,23 @@ impl StoredMembers {
             }
             next += entries.len() as u64;
             for stored in entries {
+                let committed_index =
+                    if Some(stored.id) <= log.committed { stored.id.index } else { newest.committed_index };
                 let entry = Entry::from_stored(stored).ok_or_else(|| damaged("an entry cannot be read"))?;
                 if let Some(membership) = entry.membership() {
-                    newest = Self::of(&membership);
+                    newest = Self::of(&membership, committed_index);
                 }
             }
         }
         Ok(newest)
     }
 
-    fn of(membership: &Membership) -> Self {
+    fn of(membership: &Membership, committed_index: u64) -> Self {
         let configs = membership.get_joint_config();
         Self {
             configs: configs.iter().map(|voters| voters.iter().map(|&id| ReplicaId(id)).collect()).collect(),
             members: membership.nodes().map(|(&id, member)| (ReplicaId(id), member.clone())).collect(),
+            committed_index,
         }
     }
 
@@ -67,6 +72,11 @@ impl StoredMembers {
         let configs = self.configs.iter().map(|voters| voters.iter().map(|id| id.0).collect()).collect();
         let members: BTreeMap<u64, Member> = self.members.iter().map(|(id, member)| (id.0, member.clone())).collect();
         Membership::new(configs, members).map_err(io::Error::other)
+    }
+
+    /// The index of the newest membership that is known to be committed.
+    pub const fn committed_index(&self) -> u64 {
+        self.committed_index
     }
 
     /// All members, including the learners.

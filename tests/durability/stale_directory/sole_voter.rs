@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{OLDER, copy, restore};
+use super::{OLDER, RENEWED, copy, restore};
 use crate::harness::nodes::Nodes;
 use crate::harness::room::Room;
 use crate::harness::server::{CAIRN, free_port};
@@ -85,6 +85,59 @@ fn the_former_master_of_a_pair_asks_its_replica() {
     restore_volume(&mut first);
     assert_stops(&mut first);
     assert_eq!(await_increment(second.port), count + 1);
+}
+
+/// Starts a pair, and makes a copy of the master's directory that lacks one write of the master's next start.
+fn pair_with_copy() -> (Room, Server, Server) {
+    let (room, mut master) = start_single();
+    let replica = start_replica(&master);
+    await_value(replica.port, &await_increment(master.port).to_string());
+    copy(&mut master);
+    // The replica stores the commit index with the next entry.
+    (0..2).for_each(|_| await_value(replica.port, &await_increment(master.port).to_string()));
+    (room, master, replica)
+}
+
+#[test]
+fn the_master_of_a_pair_does_not_start_behind_its_replica() {
+    let (_room, mut master, _replica) = pair_with_copy();
+    restore_volume(&mut master);
+    assert!(!assert_stops(&mut master));
+}
+
+#[test]
+fn a_replica_that_was_down_reports_the_writes_that_its_master_has_lost() {
+    let (_room, mut master, mut replica) = pair_with_copy();
+    replica.kill();
+    restore_volume(&mut master);
+    master.restart();
+    (0..20).for_each(|_| _ = await_increment(master.port));
+    replica.relaunch();
+    wait_for("the report", || replica.process().output().contains("the master has LOST writes").then_some(()));
+}
+
+#[test]
+fn a_replica_keeps_its_data_although_the_copy_does_not_know_it() {
+    let (_room, mut master) = start_single();
+    let first = start_replica(&master);
+    copy(&mut master);
+    await_reply(first.port, "INFO replication", "master_link_status:up");
+    let mut others = [first, start_replica(&master)];
+    others.iter().for_each(|other| await_reply(other.port, "INFO raft", "raft_voters:3"));
+    let mut count = String::new();
+    for _ in 0..3 {
+        count = await_increment(master.port).to_string();
+        others.iter().for_each(|other| await_value(other.port, &count));
+    }
+    others.iter_mut().for_each(Server::kill);
+    restore_volume(&mut master);
+    master.restart();
+    others[1].relaunch();
+    assert!(!master.process().end().success());
+    others[0].relaunch();
+    others.iter().for_each(|other| await_value(other.port, &count));
+    wait_for("another master", || others.iter().find(|other| ask(other.port, "SET late 1") == Some(Value::ok())));
+    assert!(!others.iter_mut().any(|other| other.process().output().contains(RENEWED)));
 }
 
 #[test]

@@ -124,9 +124,11 @@ pub(crate) enum Request {
     /// How many more bytes of data can you hold? Nodes up to version 0.3.0 refuse the request.
     FreeMemory,
     /// I am in this group at this client address, and one of its members was at your address. Do you lead another
-    /// group? My committed membership with other voters than that member has this index, or else the index is 0. Nodes
-    /// up to version 0.3.0 refuse the request.
-    SecondMaster { group: GroupId, sender: String, leads: bool, membership_index: u64 },
+    /// group? Nodes up to version 0.3.0 refuse the request.
+    SecondMaster { group: GroupId, sender: String, leads: bool },
+    /// My committed membership of this group has this index; see outdated_sole_voter.rs. Nodes up to version 0.3.0 refuse
+    /// the request.
+    Membership { group: GroupId, index: u64 },
     /// A question about the check with this id, which needs this version of the digest; see check.rs.
     Check { group: GroupId, id: u64, version: u8, query: shard::CheckQuery },
 }

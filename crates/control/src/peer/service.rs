@@ -15,7 +15,7 @@ use crate::peer::messages::{Answer, Identity, MARK, Request};
 use crate::propagation::shared_settings::coordinator;
 use crate::proxy_only::answer;
 use crate::pubsub::broadcast;
-use crate::quarantine::{decision, witness};
+use crate::quarantine::{decision, outdated_sole_voter, witness};
 use crate::reconciler;
 use crate::replicas::health;
 use crate::single_shard::{join, second_master};
@@ -182,9 +182,10 @@ impl Peers {
             }
             Some(Request::Check { .. }) => Answer::Refused("its version computes other digests".to_owned()),
             Some(Request::FreeMemory) => health::free_memory(&self.node),
-            Some(Request::SecondMaster { group, sender, leads, membership_index }) => {
-                second_master::answer(&self.node, group, sender, leads, membership_index)
+            Some(Request::SecondMaster { group, sender, leads }) => {
+                second_master::answer(&self.node, group, sender, leads)
             }
+            Some(Request::Membership { group, index }) => outdated_sole_voter::answer(&self.node, group, index),
             Some(Request::Promote(group)) => self.promote(group),
             Some(Request::Process) => Answer::Process { node: self.node.id(), run: self.node.process.run },
             Some(Request::Probe) => {

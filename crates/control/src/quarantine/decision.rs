@@ -46,6 +46,7 @@ use crate::identity::manifest::ReplicaManifest;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::messages::{Answer, Identity, LogState, ReplicaLog, Request};
 use crate::peer::request::ask;
+use crate::quarantine::outdated_sole_voter::has_outdated_leader;
 use crate::quarantine::stale_directory::{self, Loss};
 
 /// The pause between two rounds of requests.
@@ -148,9 +149,14 @@ pub(crate) async fn check(
     // Ignore a damaged log here: opening the group reports the damage.
     let Ok(log) = store.load(group) else { return Ok(false) };
     if !log.may_be_truncated {
-        let Some(loss) = stale_directory::detect_loss(node, store, transport, identity, others).await? else {
-            return Ok(false);
+        let loss = loop {
+            let loss = stale_directory::detect_loss(node, store, transport, identity, others).await?;
+            if !has_outdated_leader(node, store, transport, identity).await {
+                break loss;
+            }
+            tokio::time::sleep(ASK_EVERY).await;
         };
+        let Some(loss) = loss else { return Ok(false) };
         // Store the quarantine BEFORE anything else: at the next start, the nodes that know of the loss may be gone.
         store.submit_and_wait(group, LogChange::Quarantine).await?;
         let end = log.last.map_or_else(|| "is empty".to_owned(), |last| format!("ends at {last}"));
@@ -194,12 +200,14 @@ pub(crate) async fn wait_for_decision(
     loop {
         let asked = members.members().filter(|member| member.node != node.id()).map(Member::address);
         let answers = ask_in_turn(node, transport, identity, asked.chain(others.iter().cloned())).await;
-        if answers.is_led() {
+        if answers.is_led() && !has_outdated_leader(node, store, transport, identity).await {
             return Ok(QuarantineDecision::Superseded(members));
         }
         let silent = answers.silent(&members, local);
-        let may_continue =
-            silent.is_empty() && !log.is_withdrawn() && may_keep_log(&members, local, log.last, &answers);
+        let may_continue = !answers.is_led()
+            && silent.is_empty()
+            && !log.is_withdrawn()
+            && may_keep_log(&members, local, log.last, &answers);
         if may_continue && announce_truncation(transport, identity, &answers).await {
             node.quarantine.acknowledged.forget(group, local);
             store.submit_and_wait(group, LogChange::MarkComplete).await?;

@@ -5,29 +5,36 @@
 //! know none of the other nodes, and looks for these signs:
 //!
 //! - Before it opens its group, outside of a cluster: it asks its learners, and a known copy listens for a leader.
-//! - While it leads: a leader announces acknowledgements (witness.rs), or a member reports a later membership
-//!   (`single_shard/second_master.rs`).
+//! - While it leads: a leader announces acknowledgements (witness.rs), or a member reports a later membership. A member
+//!   does that at its start, and while it does not hear the sole voter (`single_shard/second_master.rs`).
 //!
-//! Until then the crate `raft` keeps the two logs apart.
+//! Until then the crate `raft` keeps the two logs apart. A learner can tell them apart too, because the sole voter takes
+//! its terms from the clock.
 
 use std::io;
 use std::time::Duration;
 
 use platform::DynLogStore;
-use raft::{Group, LogId, LogStore, ReplicaId, StoredMembers};
+use raft::{Clock as _, Group, GroupId, LogId, LogStore, Member, ReplicaId, StoredMembers};
 use tokio::time::Instant;
 
 use crate::control_plane::ControlPlane;
 use crate::lifecycle::Failure;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::messages::{Answer, Identity, Request};
-use crate::peer::request::{ConcurrentRequests, ask};
+use crate::peer::request::{ANSWER_WITHIN, ask_each};
 
 /// How long a known copy listens. A leader tries to reach a missing member every second or two.
 const LISTEN_FOR: Duration = Duration::from_secs(4);
 const LISTEN_EVERY: Duration = Duration::from_millis(50);
 
-/// Returns once the group may be opened, which is never if the directory is outdated.
+/// The time of term 0 for [`first_term`]: the beginning of 2026.
+const TERMS_BEGIN_MS: u64 = 1_767_225_600_000;
+/// A group cannot hold elections at this rate.
+const TERM_MS: u64 = 100;
+
+/// Returns once the group may be opened, which is never if the directory is outdated. The result is the lowest term that
+/// the replica may use.
 ///
 /// # Errors
 /// If the snapshot cannot be read.
@@ -36,19 +43,23 @@ pub(crate) async fn check_at_start(
     store: &DynLogStore,
     transport: &PeerTransport,
     identity: &Identity,
-) -> io::Result<()> {
+) -> io::Result<u64> {
     let (group, local, acknowledged) = (identity.group, identity.replica, &node.quarantine.acknowledged);
-    // If the notes name other voters, a power cut has shortened the log, and stale_directory.rs asks those voters.
-    if !(node.is_peered() || acknowledged.is_copied(group)) || acknowledged.voters(group).len() > 1 {
-        return Ok(());
+    let has_peers = node.is_peered() || node.process.member_index.is_some();
+    // If the notes name other voters, stale_directory.rs asks those.
+    if !(has_peers || acknowledged.is_copied(group)) || acknowledged.voters(group).len() > 1 {
+        return Ok(0);
     }
     // Ignore a damaged log here: opening the group reports the damage.
-    let Ok(members) = StoredMembers::read(store, group).await else { return Ok(()) };
+    let Ok(members) = StoredMembers::read(store, group).await else { return Ok(0) };
     if !members.voters().map(|voter| voter.replica).eq([local]) {
-        return Ok(());
+        return Ok(0);
     }
-    let last = store.load(group)?.last.max(store.newest_snapshot(group)?.map(|(meta, _)| meta.last));
-    let mut is_outdated = newest_of_learners(transport, identity, &members).await > last;
+    let log = store.load(group)?;
+    let last = log.last.max(store.newest_snapshot(group)?.map(|(meta, _)| meta.last));
+    // After a power cut with relaxed durability, a learner may be ahead. The quarantine decides about that.
+    let is_ahead = |answer: &Answer| matches!(answer, Answer::Acknowledged(committed) if *committed > last);
+    let mut is_outdated = !log.may_be_truncated && report(transport, identity, &members).await.iter().any(is_ahead);
     if !is_outdated && acknowledged.is_copied(group) {
         tracing::info!("the data directory is a copy: waiting a moment for a master that knows later writes");
         let until = Instant::now() + LISTEN_FOR;
@@ -61,23 +72,55 @@ pub(crate) async fn check_at_start(
         node.lifecycle.fail(Failure::OutdatedDirectory);
         return std::future::pending().await;
     }
-    Ok(())
+    Ok(if members.members().count() > 1 { first_term(node.clock.wall_ms()) } else { 0 })
 }
 
-/// The highest log id that a learner has acknowledged as a voter, according to those that answer.
-async fn newest_of_learners(transport: &PeerTransport, identity: &Identity, members: &StoredMembers) -> Option<LogId> {
-    let learners = members.members().filter(|member| member.replica != identity.replica);
-    let mut answers = ConcurrentRequests::new(learners.map(|learner| async move {
-        let request = Request::LastAcknowledged { group: identity.group, replica: learner.replica };
-        ask(transport, &learner.address(), &request).await
-    }));
-    let mut newest = None;
-    while let Some(answer) = answers.next().await {
-        if let Some(Answer::Acknowledged(upto)) = answer {
-            newest = newest.max(upto);
-        }
+/// A term above all that a start on the same directory may have used since this copy of it was made. If two starts used
+/// the same term, a learner would take their different entries for equal.
+const fn first_term(now_ms: u64) -> u64 {
+    now_ms.saturating_sub(TERMS_BEGIN_MS) / TERM_MS
+}
+
+/// For a replica that is not open: whether one of its members leads on an outdated directory. That member stops in a
+/// moment, and what it has said about this replica does not count.
+pub(crate) async fn has_outdated_leader(
+    node: &ControlPlane,
+    store: &DynLogStore,
+    transport: &PeerTransport,
+    identity: &Identity,
+) -> bool {
+    if node.cluster.is_some() || !(node.is_peered() || node.process.member_index.is_some()) {
+        return false;
     }
-    newest
+    let Ok(members) = StoredMembers::read(store, identity.group).await else { return false };
+    report(transport, identity, &members).await.iter().any(|answer| matches!(answer, Answer::Index(_)))
+}
+
+/// Reports the committed membership to the other members, and returns the answers that come in time.
+async fn report(transport: &PeerTransport, identity: &Identity, members: &StoredMembers) -> Vec<Answer> {
+    let request = Request::Membership { group: identity.group, index: members.committed_index() };
+    let others = members.members().filter(|member| member.replica != identity.replica);
+    let others: Vec<_> = others.map(Member::address).collect();
+    ask_each(transport, &others, &request, ANSWER_WITHIN).await.into_iter().flatten().collect()
+}
+
+/// Answers [`Request::Membership`]:
+///
+/// - `Index`, with this replica's older membership, if the request proves that it is outdated.
+/// - `Acknowledged`, with its last committed entry, unless its membership is older.
+pub(crate) fn answer(node: &ControlPlane, group: GroupId, index: u64) -> Answer {
+    let home = node.home();
+    let Some(status) = home.group().filter(|own| own.id() == group).map(|_| home.status()) else {
+        return Answer::NotNow;
+    };
+    if status.membership_index >= index {
+        return Answer::Acknowledged(status.committed);
+    }
+    if !status.leads_alone() {
+        return Answer::NotNow;
+    }
+    node.lifecycle.fail(Failure::OutdatedDirectory);
+    Answer::Index(status.membership_index)
 }
 
 /// Checks what a leader has announced about its voters.
@@ -88,14 +131,6 @@ pub(crate) fn check_announcement(node: &ControlPlane, group: &Group, voters: &[(
     // A deposed leader may announce longer logs too, but of an earlier term.
     let is_later = |(replica, upto): &(ReplicaId, LogId)| *replica != local && upto.term > status.membership_term;
     if status.leads_alone() && names_local && voters.iter().any(is_later) {
-        node.lifecycle.fail(Failure::OutdatedDirectory);
-    }
-}
-
-/// Checks the index of a membership that is committed on another member, and that has other voters.
-pub(crate) fn check_membership(node: &ControlPlane, group: &Group, membership_index: u64) {
-    let status = group.status().borrow().clone();
-    if status.leads_alone() && membership_index > status.membership_index {
         node.lifecycle.fail(Failure::OutdatedDirectory);
     }
 }

@@ -83,9 +83,9 @@ pub(crate) async fn open_group(
             identity
         }
     };
-    let mut end_ms = 0;
+    let (mut end_ms, mut first_term) = (0, 0);
     if is_held {
-        outdated_sole_voter::check_at_start(node, &log_store, &transport, &identity).await?;
+        first_term = outdated_sole_voter::check_at_start(node, &log_store, &transport, &identity).await?;
         if listed.is_some() || node.is_peered() {
             end_ms = superseded::wait_unless_current(node, &log_store, &transport, identity.group).await?;
         }
@@ -98,6 +98,7 @@ pub(crate) async fn open_group(
     node.resources.set_crash_marker(replica, identity.group);
     let me = member_of(node, &identity, listed.as_ref(), &settings);
     let config = node.group_config(identity.group, me);
+    raft::skip_to_term(&log_store, identity.group, identity.replica, first_term).await?;
     let is_started = log_store.load(identity.group)?.last.is_some();
     let group = Group::open(
         config,

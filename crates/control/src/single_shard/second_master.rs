@@ -15,7 +15,6 @@ use crate::control_plane::ControlPlane;
 use crate::peer::addresses::{PeerTransport, any_node_at};
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask;
-use crate::quarantine::outdated_sole_voter;
 use crate::single_shard::conflict::{Rival, RivalRole};
 use crate::single_shard::initial_members::InitialMembers;
 use crate::sole_voter;
@@ -51,13 +50,13 @@ impl ControlPlane {
 async fn notify(node: &ControlPlane, peer: &PeerAddress, member: Option<&Member>) -> bool {
     let home = node.home();
     let Some((group, transport)) = home.group().zip(node.transport()) else { return false };
-    let status = home.status();
-    let has_other_voters = member.is_some_and(|member| !status.voters.keys().eq([&member.replica]));
-    let membership_index = if has_other_voters && status.is_membership_committed { status.membership_index } else { 0 };
-    let (sender, leads) = (own_address(node, group), home.leads());
-    let request = Request::SecondMaster { group: group.id(), sender, leads, membership_index };
+    let request = Request::SecondMaster { group: group.id(), sender: own_address(node, group), leads: home.leads() };
     let answer = ask(transport, peer, &request).await;
-    let has_answered = answer.is_some();
+    let (has_answered, status) = (answer.is_some(), home.status());
+    if has_answered && status.is_membership_committed {
+        // The server may be in this very group, but on an outdated directory. It then stops.
+        ask(transport, peer, &Request::Membership { group: group.id(), index: status.membership_index }).await;
+    }
     if let Some(Answer::SecondMaster { address, serves }) = answer {
         let rival = Rival {
             address: member.map_or(address, |member| node.client_address(member)),
@@ -74,17 +73,8 @@ fn own_address(node: &ControlPlane, group: &Group) -> String {
 }
 
 /// Answers a member of `group`, which knows another member at this node's address.
-pub(crate) fn answer(
-    node: &ControlPlane,
-    group: GroupId,
-    sender: String,
-    leads: bool,
-    membership_index: u64,
-) -> Answer {
+pub(crate) fn answer(node: &ControlPlane, group: GroupId, sender: String, leads: bool) -> Answer {
     let home = node.home();
-    if let Some(own) = home.group().filter(|own| own.id() == group) {
-        outdated_sole_voter::check_membership(node, own, membership_index);
-    }
     let is_other = |own: &&Group| own.id() != group && (leads || !own.id().continues(group));
     let Some(own) = home.group().filter(is_other).filter(|_| home.leads() && node.cluster.is_none()) else {
         return Answer::NotNow;

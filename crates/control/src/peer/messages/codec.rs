@@ -76,9 +76,8 @@ impl Request {
             Self::Follow(member) => out.with_member(70, member),
             Self::Profile => out.u8(71),
             Self::FreeMemory => out.u8(75),
-            Self::SecondMaster { group, sender, leads, membership_index } => {
-                out.second_master(*group, sender, *leads, *membership_index)
-            }
+            Self::SecondMaster { group, sender, leads } => out.second_master(*group, sender, *leads),
+            Self::Membership { group, index } => out.about_number(77, *group, *index),
             Self::Health(group) => out.about(73, *group),
             Self::Check { group, id, version, query } => out.check(*group, *id, *version, query),
             Self::Promote(group) => out.about(72, *group),
@@ -137,12 +136,8 @@ impl Request {
             70 => Self::Follow(read.member()?),
             71 => Self::Profile,
             75 => Self::FreeMemory,
-            76 => Self::SecondMaster {
-                group: read.group()?,
-                sender: read.text()?,
-                leads: read.flag()?,
-                membership_index: read.u64()?,
-            },
+            76 => Self::SecondMaster { group: read.group()?, sender: read.text()?, leads: read.flag()? },
+            77 => Self::Membership { group: read.group()?, index: read.u64()? },
             72 => Self::Promote(read.group()?),
             73 => Self::Health(read.group()?),
             74 => {
@@ -364,10 +359,9 @@ impl Writer {
         self.u8(u8::from(flag));
     }
 
-    fn second_master(&mut self, group: GroupId, sender: &str, leads: bool, membership_index: u64) {
+    fn second_master(&mut self, group: GroupId, sender: &str, leads: bool) {
         self.about_text(76, group, sender);
         self.u8(u8::from(leads));
-        self.u64(membership_index);
     }
 
     fn with_member(&mut self, kind: u8, member: &Member) {
