@@ -343,3 +343,22 @@ fn replication_ends_with_its_line_in_the_configuration() {
     restart_with(&mut server, &rewritten);
     await_write(&server);
 }
+
+#[test]
+#[ignore = "needs Valkey"]
+fn a_late_swap_of_databases_keeps_a_key_whose_ttl_was_removed() {
+    let (source, mut server) = (Valkey::start(&SOURCE), Server::start(&DEBUG));
+    let (mut here, mut there) = (server.client(), source.client());
+    fill(&mut here, &[&format!("REPLICAOF 127.0.0.1 {}", source.port)]);
+    await_equal(&mut here, &mut there);
+    server.process().stop();
+    fill(
+        &mut there,
+        &["MULTI", "SET kept v PX 100", "SWAPDB 0 3", "SELECT 3", "PERSIST kept", "SET clock v PX 200", "EXEC"],
+    );
+    wait_for("the first TTL to pass", || (there.run("EXISTS clock") == Value::Integer(0)).then_some(()));
+    server.process().signal(rustix::process::Signal::CONT);
+    await_equal(&mut here, &mut there);
+    fill(&mut here, &["SELECT 3"]);
+    assert_eq!(here.run("GET kept"), Value::bulk("v"));
+}

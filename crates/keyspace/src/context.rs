@@ -71,6 +71,8 @@ pub struct Context {
     /// Whether the command is replayed from the append-only file or the replication stream of another server, where it
     /// has succeeded. Such a command may have a form that clients cannot use. Never set with [`Semantics::V1`].
     pub is_replayed: bool,
+    /// Whether SWAPDB keeps keys that have expired by the log clock. A replayed stream may still extend their TTLs.
+    pub swaps_expired_keys: bool,
     /// Whether a script calls the command.
     pub is_in_script: bool,
     /// How much memory the command may use for its work, besides its reply. Apply sets no limit.
@@ -113,6 +115,7 @@ impl Context {
             last_slot: None,
             semantics: Semantics::V2,
             is_replayed: false,
+            swaps_expired_keys: false,
             is_in_script: false,
             working_bytes_max: usize::MAX,
             working_bytes: Cell::new(0),

@@ -447,6 +447,7 @@ impl Batch {
             EntryKind::Commands if self.wants_v2 && self.allows_corrections && !self.has_scripts => {
                 entry::CORRECTIONS_FORMAT
             }
+            EntryKind::Import if self.allows_corrections && !self.has_scripts => entry::CORRECTIONS_FORMAT,
             _ if self.has_steps || self.has_requests && self.has_scripts && self.allows_transactions => {
                 TRANSACTIONS_FORMAT
             }

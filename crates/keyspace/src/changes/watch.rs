@@ -71,13 +71,18 @@ impl Keyspace {
         held
     }
 
-    /// Exchanges the keys of two databases.
+    /// Removes the expired keys of two databases, and exchanges the others.
     pub fn swap(&mut self, left: usize, right: usize) {
+        for database in [left, right].into_iter().filter(|_| left != right) {
+            self.remove_expired_keys_of(database, EXPIRED_KEYS_MAX);
+        }
+        self.swap_with_expired(left, right);
+    }
+
+    /// Exchanges all keys of two databases.
+    pub fn swap_with_expired(&mut self, left: usize, right: usize) {
         if left == right {
             return;
-        }
-        for database in [left, right] {
-            self.remove_expired_keys_of(database, EXPIRED_KEYS_MAX);
         }
         let revision = self.assign_revision();
         if self.key_count(left) + self.key_count(right) > 0 {

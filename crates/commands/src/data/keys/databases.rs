@@ -47,7 +47,7 @@ fn flushall(keyspace: &mut Keyspace, args: &mut Args<'_>, _: &Context, reply: &m
     Ok(())
 }
 
-fn swapdb(keyspace: &mut Keyspace, args: &mut Args<'_>, _: &Context, reply: &mut Reply) -> CommandResult {
+fn swapdb(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let mut database = |which| {
         let index = args.integer().ok().filter(|&index| i32::try_from(index).is_ok());
         index.ok_or(CommandError::InvalidDatabaseIndex(which))
@@ -58,7 +58,11 @@ fn swapdb(keyspace: &mut Keyspace, args: &mut Args<'_>, _: &Context, reply: &mut
     let (Some(left), Some(right)) = (in_range(left), in_range(right)) else {
         return Err(CommandError::DatabaseOutOfRange);
     };
-    keyspace.swap(left, right);
+    if context.swaps_expired_keys {
+        keyspace.swap_with_expired(left, right)
+    } else {
+        keyspace.swap(left, right)
+    }
     reply.ok();
     Ok(())
 }
