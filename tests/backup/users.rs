@@ -43,6 +43,11 @@ fn a_moment_has_its_own_users_or_a_warning() {
     ["both", "last"].into_iter().for_each(backup);
     assert_eq!(restore("both", &at), (true, false, true));
     assert_eq!(restore("last", &at), (false, true, true));
+    let target = Server::start(&[]);
+    let into = format!("restore last --at {at} --into {}", address(target.port));
+    tool.fails(&into, &["the users have changed since", "Nothing was changed"]);
+    tool.does(&format!("{into} --skip-users"), &[]);
+    assert_eq!(target.client().run("ACL USERS").elements(), [Value::bulk("default")]);
 }
 
 #[test]
