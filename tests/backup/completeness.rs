@@ -513,3 +513,12 @@ fn a_restore_does_not_lock_out_its_own_login() {
     tool.does(&restore(&open), &["the user default gets the password"]);
     assert!(open.client().run("GET key").is_error("NOAUTH"));
 }
+
+#[test]
+fn files_for_valkey_cannot_hold_an_array() {
+    let (tool, server) = (Tool::new(), Server::start(&[]));
+    fill(&mut server.client(), &["SET a 1", "ARSET seats 0 x"]);
+    tool.does(&format!("backup backups --from {}", address(server.port)), &[]);
+    tool.fails("restore backups --files out --for valkey", &["Valkey cannot load arrays, such as \"seats\""]);
+    tool.does("restore backups --files out --for redis", &[]);
+}

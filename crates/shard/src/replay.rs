@@ -243,7 +243,7 @@ impl Replay {
     /// the IDMP state or released entries of a stream, also returns that stream's key.
     ///
     /// # Errors
-    /// If the file cannot be written.
+    /// If the file cannot be written, or `server` could not load it.
     pub fn write(
         &self,
         file: &mut dyn Write,
@@ -257,6 +257,9 @@ impl Replay {
         let field_ttls = if server == Some(FileServer::Redis) { FieldTtls::Redis } else { FieldTtls::Valkey };
         let options = FileOptions { compresses: true, has_checksum: true, field_ttls, about };
         let writer = FileWriter::new(contents, &options);
+        if let Some(key) = server.filter(|server| *server == FileServer::Valkey).and_then(|_| writer.first_array()) {
+            return Err(io::Error::other(format!("Valkey cannot load arrays, such as \"{}\"", key.escape_ascii())));
+        }
         let (lost, mut writer) = match server {
             Some(FileServer::Valkey) => (writer.redis_8_stream().map(<[u8]>::to_vec), writer),
             Some(FileServer::Redis) | None => (None, writer.keeping_producers()),

@@ -109,7 +109,12 @@ impl Frozen {
     /// Finds the first key whose value is a stream that passes `test`. This is much faster than filtering
     /// [`Self::keys`].
     pub fn find_stream(&self, test: impl Fn(&StreamValue) -> bool) -> Option<FrozenKey<'_>> {
-        let passes = |value: &Collection| matches!(value, Collection::Stream(stream) if test(stream));
+        self.find_collection(|value| matches!(value, Collection::Stream(stream) if test(stream)))
+    }
+
+    /// As [`Self::find_stream`], for a collection of any type.
+    pub fn find_collection(&self, test: impl Fn(&Collection) -> bool) -> Option<FrozenKey<'_>> {
+        let passes = &test;
         let mut parts = self.spans.iter().flat_map(|held| held.span.parts_from(0).map(|part| (held.database, part)));
         let (database, part) = parts.find(|(_, part)| part.values().any(passes))?;
         self.keys_of(database, part).find(|key| key.collection.as_deref().is_some_and(passes))

@@ -168,6 +168,13 @@ impl FileWriter {
         self
     }
 
+    /// The first key whose value is an array, which only Redis 8.8 loads.
+    pub fn first_array(&self) -> Option<&[u8]> {
+        let is_array =
+            |value: &Collection| matches!(value, Collection::Module(value) if value.downcast::<array::Array>().is_ok());
+        self.contents.frozen.find_collection(is_array).map(|found| found.key)
+    }
+
     /// The first key whose stream has state that is lost without [`Self::keeping_producers`].
     pub fn redis_8_stream(&self) -> Option<&[u8]> {
         self.redis_8_stream.as_deref()
