@@ -347,7 +347,13 @@ fn replication_ends_with_its_line_in_the_configuration() {
 #[test]
 #[ignore = "needs Valkey"]
 fn a_late_swap_of_databases_keeps_a_key_whose_ttl_was_removed() {
-    let (source, mut server) = (Valkey::start(&SOURCE), Server::start(&DEBUG));
+    assert_eq!(swap_late(&[]), (Value::bulk("v"), "0".to_owned()));
+    assert_eq!(swap_late(&["--hold-formats", "0.3.0"]).1, "1");
+}
+
+/// Returns the key's value on the server that follows, and its count of inexact keys.
+fn swap_late(arguments: &[&str]) -> (Value, String) {
+    let (source, mut server) = (Valkey::start(&SOURCE), Server::start(&[&DEBUG, arguments].concat()));
     let (mut here, mut there) = (server.client(), source.client());
     fill(&mut here, &[&format!("REPLICAOF 127.0.0.1 {}", source.port)]);
     await_equal(&mut here, &mut there);
@@ -357,8 +363,9 @@ fn a_late_swap_of_databases_keeps_a_key_whose_ttl_was_removed() {
         &["MULTI", "SET kept v PX 100", "SWAPDB 0 3", "SELECT 3", "PERSIST kept", "SET clock v PX 200", "EXEC"],
     );
     wait_for("the first TTL to pass", || (there.run("EXISTS clock") == Value::Integer(0)).then_some(()));
+    fill(&mut there, &["SET last v"]);
     server.process().signal(rustix::process::Signal::CONT);
-    await_equal(&mut here, &mut there);
     fill(&mut here, &["SELECT 3"]);
-    assert_eq!(here.run("GET kept"), Value::bulk("v"));
+    wait_for("the last write", || (here.run("EXISTS last") == Value::Integer(1)).then_some(()));
+    (here.run("GET kept"), server.info("cairn_inexact_keys"))
 }

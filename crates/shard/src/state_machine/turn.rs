@@ -170,6 +170,10 @@ impl<'a> Turn<'a> {
         if effects.expired_fields_count > 0 {
             self.shard.expired_fields.fetch_add(effects.expired_fields_count as u64, Ordering::Relaxed);
         }
+        if effects.swapped && effects.expired_count > 0 && self.data.import.is_some() {
+            let why = "SWAPDB has removed expired keys, in any database, because the shard holds older formats";
+            self.shard.stats.inexact_keys.record(0, b"*", "the master", why);
+        }
         self.record_for_feed(&effects);
         self.reporting.take(&mut effects, self.client);
         if effects.changed {
