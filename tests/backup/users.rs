@@ -45,7 +45,7 @@ fn a_moment_has_its_own_users_or_a_warning() {
     assert_eq!(restore("last", &at), (false, true, true));
     let target = Server::start(&[]);
     let into = format!("restore last --at {at} --into {}", address(target.port));
-    tool.fails(&into, &["the users have changed since", "Nothing was changed"]);
+    tool.fails(&into, &["no backup has seen the users", "Nothing was changed"]);
     tool.does(&format!("{into} --skip-users"), &[]);
     assert_eq!(target.client().run("ACL USERS").elements(), [Value::bulk("default")]);
 }

@@ -296,10 +296,10 @@ impl Restore<'_> {
         let mut warning = None;
         if !self.arguments.skip_users {
             let (users, doubt) = self.users(rebuilt)?;
-            if doubt.is_some() && !self.arguments.allow_partial {
+            if doubt.is_some() && !self.arguments.allow_partial && self.has_logins(rebuilt)? {
                 bail!(
-                    "the users have changed since that time, and no backup has seen those that it had. --skip-users \
-                     restores none, and --allow-partial those of the nearest time. Nothing was changed"
+                    "no backup has seen the users of that time. --skip-users restores none, and --allow-partial those of \
+                     the nearest time. Nothing was changed"
                 );
             }
             definitions.add_users(&users).map_err(anyhow::Error::msg)?;
