@@ -46,7 +46,7 @@ use crate::identity::manifest::ReplicaManifest;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::messages::{Answer, Identity, LogState, ReplicaLog, Request};
 use crate::peer::request::ask;
-use crate::quarantine::outdated_sole_voter::has_outdated_leader;
+use crate::quarantine::outdated_sole_voter::stop_outdated_leader;
 use crate::quarantine::stale_directory::{self, Loss};
 
 /// The pause between two rounds of requests.
@@ -149,13 +149,13 @@ pub(crate) async fn check(
     // Ignore a damaged log here: opening the group reports the damage.
     let Ok(log) = store.load(group) else { return Ok(false) };
     if !log.may_be_truncated {
-        let loss = loop {
-            let loss = stale_directory::detect_loss(node, store, transport, identity, others).await?;
-            if !has_outdated_leader(node, store, transport, identity).await {
-                break loss;
-            }
-            tokio::time::sleep(ASK_EVERY).await;
-        };
+        let detect_loss = || stale_directory::detect_loss(node, store, transport, identity, others);
+        let mut loss = detect_loss().await?;
+        stop_outdated_leader(node, store, transport, identity).await;
+        if loss == Some(Loss::Membership) {
+            // Only an outdated leader may have said so, which has stopped by now.
+            loss = detect_loss().await?;
+        }
         let Some(loss) = loss else { return Ok(false) };
         // Store the quarantine BEFORE anything else: at the next start, the nodes that know of the loss may be gone.
         store.submit_and_wait(group, LogChange::Quarantine).await?;
@@ -199,15 +199,18 @@ pub(crate) async fn wait_for_decision(
     let mut waited_for = None;
     loop {
         let asked = members.members().filter(|member| member.node != node.id()).map(Member::address);
-        let answers = ask_in_turn(node, transport, identity, asked.chain(others.iter().cloned())).await;
-        if answers.is_led() && !has_outdated_leader(node, store, transport, identity).await {
+        let asked: Vec<_> = asked.chain(others.iter().cloned()).collect();
+        let mut answers = ask_in_turn(node, transport, identity, asked.iter().cloned()).await;
+        if answers.is_led() && node.cluster.is_none() {
+            stop_outdated_leader(node, store, transport, identity).await;
+            answers = ask_in_turn(node, transport, identity, asked.into_iter()).await;
+        }
+        if answers.is_led() {
             return Ok(QuarantineDecision::Superseded(members));
         }
         let silent = answers.silent(&members, local);
-        let may_continue = !answers.is_led()
-            && silent.is_empty()
-            && !log.is_withdrawn()
-            && may_keep_log(&members, local, log.last, &answers);
+        let may_continue =
+            silent.is_empty() && !log.is_withdrawn() && may_keep_log(&members, local, log.last, &answers);
         if may_continue && announce_truncation(transport, identity, &answers).await {
             node.quarantine.acknowledged.forget(group, local);
             store.submit_and_wait(group, LogChange::MarkComplete).await?;

@@ -81,19 +81,21 @@ const fn first_term(now_ms: u64) -> u64 {
     now_ms.saturating_sub(TERMS_BEGIN_MS) / TERM_MS
 }
 
-/// For a replica that is not open: whether one of its members leads on an outdated directory. That member stops in a
-/// moment, and what it has said about this replica does not count.
-pub(crate) async fn has_outdated_leader(
+/// For a replica that is not open: stops a member that leads on an outdated directory. That member may exit before it
+/// answers, so the caller must ask again whatever an outdated leader would have answered wrongly.
+pub(crate) async fn stop_outdated_leader(
     node: &ControlPlane,
     store: &DynLogStore,
     transport: &PeerTransport,
     identity: &Identity,
-) -> bool {
+) {
     if node.cluster.is_some() || !(node.is_peered() || node.process.member_index.is_some()) {
-        return false;
+        return;
     }
-    let Ok(members) = StoredMembers::read(store, identity.group).await else { return false };
-    report(transport, identity, &members).await.iter().any(|answer| matches!(answer, Answer::Index(_)))
+    let Ok(members) = StoredMembers::read(store, identity.group).await else { return };
+    while report(transport, identity, &members).await.iter().any(|answer| matches!(answer, Answer::Index(_))) {
+        tokio::time::sleep(LISTEN_EVERY).await;
+    }
 }
 
 /// Reports the committed membership to the other members, and returns the answers that come in time.
