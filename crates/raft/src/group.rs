@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -223,14 +223,24 @@ impl Group {
         // `stop` does not cancel the observer task. The task exits when openraft does, and records the reason in the
         // status.
         drop(SeededRuntime::spawn(observer.run()));
-        group.begin_elections(voted, may_vote);
+        group.begin_elections(voted, may_vote).await;
         Ok(group)
     }
 
     /// Lets a replica take part in elections that could not do so from its start.
-    fn begin_elections(&self, has_voted: bool, may_vote: watch::Sender<bool>) {
+    async fn begin_elections(&self, has_voted: bool, may_vote: watch::Sender<bool>) {
         if has_voted {
-            self.spawn(self.clone().delay_voting(may_vote));
+            let me = self.inner.config.me.replica.0;
+            let alone_at = self.inner.raft.with_raft_state(move |state| {
+                let membership = state.membership_state.effective();
+                membership.log_id().as_ref().map(|id| id.index).filter(|_| membership.voter_ids().eq([me]))
+            });
+            let alone_at = alone_at.await.ok().flatten();
+            // Set this BEFORE the first message arrives: the replica is about to elect itself.
+            if let Some(index) = alone_at.filter(|_| self.inner.config.catch_up_to.is_none()) {
+                self.inner.server.led_alone_at.store(index, Ordering::Relaxed);
+            }
+            self.spawn(self.clone().delay_voting(may_vote, alone_at.is_some()));
         } else if self.inner.config.catch_up_to.is_some() {
             self.spawn(self.clone().stand_for_election());
         }
@@ -249,13 +259,7 @@ impl Group {
     }
 
     /// Allows this replica to vote again once every lease that it may have granted before its restart has expired.
-    async fn delay_voting(self, may_vote: watch::Sender<bool>) {
-        let me = self.inner.config.me.replica.0;
-        let alone = self.inner.raft.with_raft_state(move |state| {
-            let voters: Vec<u64> = state.membership_state.effective().voter_ids().collect();
-            voters == [me]
-        });
-        let alone = alone.await.unwrap_or(false);
+    async fn delay_voting(self, may_vote: watch::Sender<bool>, alone: bool) {
         if !alone {
             SeededRuntime::sleep(self.inner.config.vote_delay()).await;
         }

@@ -59,7 +59,7 @@ pub(crate) struct Server {
     pub(crate) declines_leadership: AtomicBool,
     /// See [`crate::Group::holds_lost_writes`].
     pub(crate) holds_lost_writes: AtomicBool,
-    /// The index of the last membership under which this replica has led as the only voter since its start.
+    /// The index of the last membership under which this replica has started or led as the only voter.
     pub(crate) led_alone_at: AtomicU64,
     pub(crate) log: Arc<LogState>,
     /// How long the answer to a heartbeat may wait for the disk.
@@ -112,7 +112,7 @@ impl Server {
         }
     }
 
-    /// Whether this replica is the only voter, and has led as such. No other replica can then become the leader. If one
+    /// Whether this replica is the only voter, and has started or led as such. No other replica can then become the leader. If one
     /// claims that, either runs on an older copy of its log, and their logs may have different entries with equal ids. So
     /// this replica neither votes for the other one, nor takes its entries, nor deposes it with a higher term.
     fn is_established_sole_voter(&self) -> bool {
