@@ -56,7 +56,7 @@
 //!
 //! Version 7 has no scripts, but their effects (`evaluation.rs`). Evaluated items come before the other items.
 //! Its change feed corrects values (`state_machine/corrections.rs`), so it also takes the commands of version 4.
-//! It takes imports too, in which SWAPDB removes no expired keys.
+//! Imports are written in version 7 too. Their SWAPDB then keeps expired keys.
 //!
 //! The deletions of evicted keys form an entry of their own. Deletions need no randomness, so the seed
 //! [`EVICTION_SEED`] marks such an entry. Each item is a transaction of one DEL, with the key's revision as the

@@ -29,7 +29,7 @@ use resp::Arguments;
 /// Cairn write the same bytes.
 const FORMAT: u8 = 1;
 
-/// What a feed entry does to an existing feed. Each of them begins a feed if there is none.
+/// What a feed entry does to an existing feed. If there is no feed, the entry begins one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FeedChange {
     /// The feed keeps its id.

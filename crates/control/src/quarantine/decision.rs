@@ -153,7 +153,7 @@ pub(crate) async fn check(
         let mut loss = detect_loss().await?;
         stop_outdated_leader(node, store, transport, identity).await;
         if loss == Some(Loss::Membership) {
-            // Only an outdated leader may have said so, which has stopped by now.
+            // Ask again, because that answer may have come from an outdated leader, which has stopped by now.
             loss = detect_loss().await?;
         }
         let Some(loss) = loss else { return Ok(false) };

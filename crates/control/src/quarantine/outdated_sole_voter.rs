@@ -30,7 +30,7 @@ const LISTEN_EVERY: Duration = Duration::from_millis(50);
 
 /// The time of term 0 for [`first_term`]: the beginning of 2026.
 const TERMS_BEGIN_MS: u64 = 1_767_225_600_000;
-/// A group cannot hold elections at this rate.
+/// The term grows by one in this time, which is faster than elections can raise it.
 const TERM_MS: u64 = 100;
 
 /// Returns once the group may be opened, which is never if the directory is outdated. The result is the lowest term that
@@ -75,14 +75,14 @@ pub(crate) async fn check_at_start(
     Ok(if members.members().count() > 1 { first_term(node.clock.wall_ms()) } else { 0 })
 }
 
-/// A term above all that a start on the same directory may have used since this copy of it was made. If two starts used
-/// the same term, a learner would take their different entries for equal.
+/// Derives a term from the clock, so that a restored directory repeats no term that its original has used. A learner
+/// would take different entries of the same term for equal.
 const fn first_term(now_ms: u64) -> u64 {
     now_ms.saturating_sub(TERMS_BEGIN_MS) / TERM_MS
 }
 
-/// For a replica that is not open: stops a member that leads on an outdated directory. That member may exit before it
-/// answers, so the caller must ask again whatever an outdated leader would have answered wrongly.
+/// For a replica that is not open: stops a member that leads on an outdated directory. The member may exit without an
+/// answer, so the caller cannot tell whether there was one. It must repeat its earlier requests to the leader.
 pub(crate) async fn stop_outdated_leader(
     node: &ControlPlane,
     store: &DynLogStore,

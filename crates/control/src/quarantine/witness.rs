@@ -80,7 +80,7 @@ fn of_leader(group: &Group) -> impl Iterator<Item = (ReplicaId, LogId)> + use<> 
 }
 
 /// Sends the acknowledgements to the other voters, if they have changed or a voter is silent. Returns whether all voters
-/// have answered, and take part in Raft.
+/// have answered, and none is silent.
 async fn announce(node: &ControlPlane, group: &Group, status: &Status, told: &mut Vec<(ReplicaId, LogId)>) -> bool {
     let Some(transport) = node.transport() else { return true };
     let upto = |replica: &ReplicaId| node.quarantine.acknowledged.upto(group.id(), *replica).unwrap_or(NOTHING);

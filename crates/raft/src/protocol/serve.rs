@@ -112,9 +112,9 @@ impl Server {
         }
     }
 
-    /// Whether this replica is the only voter, and has started or led as such. No other replica can then become the leader. If one
-    /// claims that, either runs on an older copy of its log, and their logs may have different entries with equal ids. So
-    /// this replica neither votes for the other one, nor takes its entries, nor deposes it with a higher term.
+    /// Whether this replica is the only voter, and has started or led as such. No other replica can then become the
+    /// leader. If another one claims to lead, one of the two runs on an older copy of its log, and equal ids may stand
+    /// for different entries. So this replica refuses its messages: even a rejection with a higher term would depose it.
     fn is_established_sole_voter(&self) -> bool {
         let metrics = self.raft.server_metrics();
         let index = metrics.borrow_watched().membership_config.log_id().as_ref().map(|id| id.index);

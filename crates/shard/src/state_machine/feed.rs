@@ -120,7 +120,7 @@ impl Turn<'_> {
 
     /// Completes the feed output of an entry with this format.
     pub(super) fn end_feed_entry(&mut self, format: u8) {
-        // The commands of an import are one item. What is not complete at the end of a turn would be lost.
+        // An import entry leaves its item open, and the end of the turn would drop an open item.
         self.end_feed_item();
         let Propagation { told, corrections, .. } = &mut self.propagation;
         corrections.send(
