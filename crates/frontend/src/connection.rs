@@ -123,6 +123,7 @@ impl Connection {
     pub(crate) fn new(io: Rc<Io>, (route, mailbox): (Route, Rc<Mailbox>), session: Session) -> Self {
         let settings = io.node.config.current();
         let replica = Rc::new(Arc::clone(&session.replica));
+        let exchange = Exchange::new(io.node.new_reply(resp::Protocol::Resp2));
         Self {
             io,
             route,
@@ -134,7 +135,7 @@ impl Connection {
             missing_bytes: 0,
             may_disconnect: false,
             filled: false,
-            exchange: Exchange::default(),
+            exchange,
             output: Vec::new(),
             outgoing: OutputBuffer::default(),
             flush_bytes: OUTPUT_BYTES_FLUSH,

@@ -142,6 +142,11 @@ impl Service {
         self.process.memory_usage(&self.control)
     }
 
+    /// Creates an encoder for replies that may be large. It shares the node's free memory with those of other threads.
+    pub(crate) fn new_reply(&self, protocol: resp::Protocol) -> resp::Reply {
+        resp::Reply::with_memory(protocol, Arc::<shard::NodeMemory>::clone(&self.stats.memory))
+    }
+
     /// Whether the data of the home replica is completely loaded.
     pub(crate) fn is_serving(&self) -> bool {
         self.is_serving_from(&self.control.home())

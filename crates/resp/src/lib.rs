@@ -30,7 +30,7 @@ pub use decoder::{Decoded, Limits, RequestDecoder};
 pub use error::ProtocolError;
 pub use error_line::ErrorLine;
 pub use number::Decimal;
-pub use reply::{Deferred, Mark, Protocol, Reply};
+pub use reply::{BufferMemory, Deferred, Mark, Protocol, Reply};
 pub use skip::{ReplyEnds, skip_value};
 pub use value::{MalformedReply, Value, parse_reply};
 

@@ -20,9 +20,12 @@
 
 mod limit;
 
+use std::sync::Arc;
+
 use crate::arguments::push_bulk;
 use crate::error::ProtocolError;
 use crate::number::{Decimal, push_line};
+pub use limit::BufferMemory;
 use limit::State;
 
 /// The version of the protocol that a client uses. `HELLO` changes it.
@@ -50,6 +53,7 @@ pub struct Reply {
     length_max: usize,
     /// Where the replies begin that share one bound.
     bound_start: Option<Mark>,
+    memory: Option<Arc<dyn BufferMemory>>,
 }
 
 /// A position in a [`Reply`] to which it can be rolled back.
@@ -87,7 +91,15 @@ impl Reply {
 
     /// Creates an encoder that appends to `buffer`. [`Reply::into_bytes`] returns the buffer.
     pub const fn over(buffer: Vec<u8>, protocol: Protocol) -> Self {
-        Self { buffer, protocol, state: State::Writing, limit: usize::MAX, length_max: usize::MAX, bound_start: None }
+        Self {
+            buffer,
+            protocol,
+            state: State::Writing,
+            limit: usize::MAX,
+            length_max: usize::MAX,
+            bound_start: None,
+            memory: None,
+        }
     }
 
     /// Creates an encoder that discards everything, for commands whose replies nobody needs.
@@ -99,6 +111,7 @@ impl Reply {
             limit: usize::MAX,
             length_max: usize::MAX,
             bound_start: None,
+            memory: None,
         }
     }
 

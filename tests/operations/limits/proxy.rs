@@ -197,6 +197,25 @@ fn many_large_reads_across_shards_end_no_node() {
 }
 
 #[test]
+fn many_slow_reads_across_shards_end_no_node() {
+    let mut cluster = cluster_of(UNDER_RLIMIT);
+    let port = cluster.proxy_port(0);
+    let mut client = Client::connect(port);
+    for line in ["RPUSH a «500000 x»", "RPUSH b «500000 x»"].repeat(12) {
+        assert_eq!(send(&mut client, line), None);
+    }
+    cluster.list.iter_mut().for_each(|node| _ = super::headroom::cap_tightly(node));
+    let mut readers: Vec<Client> = (0..30).map(|_| Client::connect(port)).collect();
+    let transaction = b"MULTI\r\nLRANGE a 0 -1\r\nLRANGE b 0 -1\r\nEXEC\r\n";
+    readers.iter_mut().for_each(|reader| reader.send(transaction).expect("it is connected"));
+    for reply in readers.iter_mut().filter_map(|reader| (0..4).filter_map(|_| reader.reply().ok()).nth(3)) {
+        assert!(if reply.is_error("") { reply.text().contains("OOM") } else { reply.elements().len() == 2 });
+    }
+    assert!(cluster.list.iter_mut().all(|node| node.process().ended().is_none()));
+    assert_eq!(client.run("EXISTS a b"), Value::Integer(2));
+}
+
+#[test]
 fn a_transaction_across_shards_whose_index_entries_do_not_fit_is_refused() {
     let mut cluster = cluster_of(UNDER_RLIMIT);
     let client = &mut Client::connect(cluster.proxy_port(0));

@@ -62,8 +62,14 @@ pub(super) enum Mute {
 
 impl Default for Exchange {
     fn default() -> Self {
+        Self::new(Reply::new(Protocol::Resp2))
+    }
+}
+
+impl Exchange {
+    pub(crate) fn new(reply: Reply) -> Self {
         Self {
-            reply: Reply::new(Protocol::Resp2),
+            reply,
             results: Vec::new(),
             staged: Staged::default(),
             forward_queue: ForwardQueue::default(),
@@ -79,9 +85,7 @@ impl Default for Exchange {
             scratch: Vec::new(),
         }
     }
-}
 
-impl Exchange {
     /// Whether a new reply has to wait for the replies to staged or forwarded commands.
     pub(crate) fn must_wait(&self) -> bool {
         !self.staged.is_empty() || !self.forward_queue.is_empty()

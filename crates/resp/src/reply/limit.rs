@@ -2,15 +2,35 @@
 //!
 //! The **limit** covers all that is written. Past it the encoder has *overflowed*: it discards everything, and its bytes
 //! are no valid RESP. Commands do not notice that, so a write runs to its end. The owner of the encoder handles it.
+//! An encoder with a limit also overflows if its [`BufferMemory`] has no room for a larger buffer.
 //!
 //! The **bound** covers the bulk strings of a read. Past it the read fails, and the encoder stays valid.
 
-use super::{Mark, Reply};
+use std::fmt;
+use std::sync::Arc;
+
+use super::{Mark, Protocol, Reply};
 
 /// More than the framing of any value.
 const FRAMING_BYTES: usize = 64;
+/// From this size on, a failed allocation is an overflow.
+const FALLIBLE_BYTES: usize = 256 << 10;
+/// Up to this size, a buffer grows without asking its [`BufferMemory`].
+const UNCHECKED_BYTES: usize = 4 << 20;
 /// From this size on, the limit decides how the buffer grows.
 const LARGE_BYTES: usize = 16 << 20;
+
+/// The memory that the encoders of several threads share. Each has a limit of its own, but together they could exceed it.
+pub trait BufferMemory: Send + Sync {
+    /// Calls `allocate` if there is room for this many bytes. Returns whether the allocation has succeeded.
+    fn try_allocate(&self, bytes: usize, allocate: &mut dyn FnMut() -> bool) -> bool;
+}
+
+impl fmt::Debug for dyn BufferMemory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("BufferMemory")
+    }
+}
 
 /// Whether a [`Reply`] writes, or why it does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +44,11 @@ pub(super) enum State {
 }
 
 impl Reply {
+    /// Creates an encoder that asks `memory` before it allocates a large buffer, as long as it has a limit.
+    pub fn with_memory(protocol: Protocol, memory: Arc<dyn BufferMemory>) -> Self {
+        Self { memory: Some(memory), ..Self::new(protocol) }
+    }
+
     /// Lets the buffer grow by `bytes_max` from its current length, plus the framing of one value. `usize::MAX` removes
     /// the limit. An earlier overflow remains.
     pub const fn set_limit(&mut self, bytes_max: usize) {
@@ -50,6 +75,7 @@ impl Reply {
     /// Calls `write` with room for at least `bytes_min` bytes, even after an overflow, and applies the limit afterwards.
     /// So `write` can decide by the start of its reply, whatever the limit is.
     pub fn with_room<T>(&mut self, bytes_min: usize, write: impl FnOnce(&mut Self) -> T) -> T {
+        debug_assert!(self.memory.is_none(), "the memory could refuse the room");
         let start = self.mark();
         let limit = self.limit;
         let room = self.room();
@@ -98,19 +124,35 @@ impl Reply {
         let length = self.buffer.len() + bytes;
         if length > self.limit {
             self.overflow();
-        } else if length > LARGE_BYTES && length + FRAMING_BYTES > self.buffer.capacity() && !self.is_discarding() {
-            self.maybe_grow_to_limit();
+        } else if length > FALLIBLE_BYTES && length + FRAMING_BYTES > self.buffer.capacity() && !self.is_discarding() {
+            self.grow(length + FRAMING_BYTES);
         }
         !self.is_discarding()
     }
 
-    /// Replaces the last doublings of the buffer with one step, so that all its allocations take at most twice the limit.
+    /// Makes the buffer large enough for `length`, or overflows.
     #[cold]
-    fn maybe_grow_to_limit(&mut self) {
-        // Many replies with small limits may share a buffer. It must not grow for each of them.
-        if self.buffer.capacity() > self.limit / 4 && self.room() > LARGE_BYTES {
-            self.buffer.reserve_exact(self.room() + LARGE_BYTES / 4);
+    fn grow(&mut self, length: usize) {
+        let capacity = self.next_capacity(length);
+        let buffer = &mut self.buffer;
+        let Some(memory) = self.memory.as_ref().filter(|_| self.limit != usize::MAX) else {
+            return buffer.reserve_exact(capacity - buffer.len());
+        };
+        let mut try_grow = |capacity: usize| {
+            let mut allocate = || buffer.try_reserve_exact(capacity - buffer.len()).is_ok();
+            if length > UNCHECKED_BYTES { memory.try_allocate(capacity, &mut allocate) } else { allocate() }
+        };
+        if !try_grow(capacity) && !try_grow(length + length / 8) {
+            self.overflow();
         }
+    }
+
+    /// Doubles the capacity. One step replaces the last doublings, so that all allocations take at most twice the limit.
+    fn next_capacity(&self, length: usize) -> usize {
+        let capacity = self.buffer.capacity();
+        // Many replies with small limits may share a buffer. It must not grow for each of them.
+        let is_last_step = length > LARGE_BYTES && capacity > self.limit / 4 && self.room() > LARGE_BYTES;
+        if is_last_step { self.limit + LARGE_BYTES / 4 } else { length.max(2 * capacity) }
     }
 
     /// Makes space for replies of a known size, so that a large buffer does not double for the last of them.
@@ -130,7 +172,7 @@ impl Reply {
 
 #[cfg(test)]
 mod tests {
-    use crate::{Protocol, Reply};
+    use super::*;
 
     fn limited(bytes_max: usize) -> Reply {
         let mut reply = Reply::new(Protocol::Resp3);
@@ -167,6 +209,25 @@ mod tests {
         let mut reply = limited(3);
         reply.with_room(usize::MAX, |reply| reply.error("ERR long"));
         assert!(reply.has_overflowed() && reply.as_bytes() == b"-ER");
+    }
+
+    #[test]
+    fn a_buffer_with_a_limit_grows_only_as_far_as_its_memory_allows() {
+        struct UpTo(usize);
+        impl BufferMemory for UpTo {
+            fn try_allocate(&self, bytes: usize, allocate: &mut dyn FnMut() -> bool) -> bool {
+                bytes <= self.0 && allocate()
+            }
+        }
+        let write = |limit, megabytes| {
+            let mut reply = Reply::with_memory(Protocol::Resp2, Arc::new(UpTo(12 << 20)));
+            reply.set_limit(limit);
+            (0..megabytes).for_each(|_| reply.bulk(vec![0; 1 << 20]));
+            (reply.has_overflowed(), reply.capacity() <= 12 << 20)
+        };
+        assert_eq!(write(100 << 20, 10), (false, true), "it takes a smaller step if it cannot double");
+        assert_eq!(write(100 << 20, 13), (true, true));
+        assert_eq!(write(usize::MAX, 13), (false, false));
     }
 
     #[test]

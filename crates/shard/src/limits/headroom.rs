@@ -93,6 +93,8 @@ pub struct NodeMemory {
     /// What the evaluations of all shards hold for their writes, and what their VMs may take.
     pub(crate) evaluation_bytes: AtomicU64,
     pub(crate) vm_bytes: AtomicU64,
+    /// The reply buffers that are being allocated, which a measurement may not see yet.
+    allocating_bytes: AtomicU64,
     /// The claims of `transit.rs`, by direction.
     pub(super) transit_bytes: [AtomicU64; 5],
     views: Arc<FrozenViews>,
@@ -112,6 +114,7 @@ impl Default for NodeMemory {
             reserved_bytes: AtomicU64::new(0),
             evaluation_bytes: AtomicU64::new(0),
             vm_bytes: AtomicU64::new(0),
+            allocating_bytes: AtomicU64::new(0),
             transit_bytes: Default::default(),
             views: Arc::default(),
         }
@@ -184,6 +187,17 @@ impl NodeMemory {
     #[inline]
     fn capacity_bytes(&self) -> u64 {
         remainder(self.measured_capacity_bytes.load(Relaxed), self.snapshot_bytes.load(Relaxed))
+    }
+}
+
+impl resp::BufferMemory for NodeMemory {
+    fn try_allocate(&self, bytes: usize, allocate: &mut dyn FnMut() -> bool) -> bool {
+        let all_bytes = self.allocating_bytes.fetch_add(bytes as u64, Relaxed) + bytes as u64;
+        // Replies may use the safety margin, so that clients can drain a full node.
+        let room = |sample: MemorySample| (sample.limit_bytes / MARGIN_SHARE).saturating_add_signed(sample.free_bytes);
+        let is_allocated = self.measure().is_none_or(|sample| all_bytes <= room(sample)) && allocate();
+        self.allocating_bytes.fetch_sub(bytes as u64, Relaxed);
+        is_allocated
     }
 }
 
@@ -517,6 +531,14 @@ mod tests {
         shard.record_sharers(4);
         assert_eq!((shard.free_bytes(), shard.share_bytes()), (1000, 250));
         assert_eq!([251, 200, 100].map(|bytes| shard.ask(bytes)), [Admission::No, Admission::Yes, Admission::Soon]);
+    }
+
+    #[test]
+    fn reply_buffers_that_grow_at_the_same_time_share_the_free_memory() {
+        use resp::BufferMemory as _;
+        let [Headroom { node, .. }, _] = &shards();
+        let beside = |first, second| node.try_allocate(first, &mut || node.try_allocate(second, &mut || true));
+        assert_eq!([beside(600, 600), beside(600, 500), beside(1200, 0)], [false, true, false]);
     }
 
     #[test]

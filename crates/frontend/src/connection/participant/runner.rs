@@ -8,13 +8,14 @@ use commands::{Spec, TooMuchWork};
 use platform::DynClock;
 use raft::Clock as _;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply};
-use shard::{NODE_OOM, Operation, Shard, Transit, TransitClaim, Workspace};
+use shard::{NODE_OOM, Operation, REPLY_BYTES_MIN, Shard, Transit, TransitClaim, Workspace};
 
 use super::{Failure, GROWTH_BYTES_MIN, Outcome};
 use crate::proxy::transaction::step::UNSUPPORTED;
 use crate::proxy::transaction::{
     BYTES_MAX, NO_MEMORY_FOR_REPLIES, RUN_TIME_MAX, TOO_MANY_BYTES, TOO_MANY_REPLY_BYTES, TOO_SLOW,
 };
+use crate::queries::THREADS_MAX;
 use crate::service::Service;
 
 /// How long a step may run on an I/O thread.
@@ -43,8 +44,9 @@ impl Runner {
         mut workspace: Workspace,
         operations: Vec<Operation>,
     ) -> Self {
-        let mut replies = Reply::new(Protocol::Resp2);
-        replies.set_limit(shard.reply_bytes_max());
+        let mut replies = node.new_reply(Protocol::Resp2);
+        // The claim would refuse more.
+        replies.set_limit((shard.reply_bytes_max() / 2).max(REPLY_BYTES_MIN));
         workspace.working_bytes_max = shard.working_bytes_max();
         Self {
             workspace,
@@ -63,7 +65,8 @@ impl Runner {
         if self.pending.is_empty() {
             return Ok(self);
         }
-        let turn = Arc::clone(&node.queries.turns).acquire_owned().await;
+        node.stats.memory.measure();
+        let turn = Arc::clone(&node.queries.turns).acquire_many_owned(self.turn_count()).await;
         let view = node.stats.memory.open_view();
         let work = move || (self.run_pending(false).map(|()| self), (view, turn));
         let ended = node.queries.run_on_thread(work).await.map_err(|_| Failure::Error(NO_THREAD))?;
@@ -89,12 +92,29 @@ impl Runner {
     }
 
     fn may_be_slow(&self, database: u8, (spec, arguments): (&Spec, Arguments<'_>)) -> bool {
-        let value_bytes = || {
-            let keys = spec.keys(arguments).into_iter().flatten().filter_map(|position| arguments.get(position));
-            keys.map(|key| self.workspace.key_bytes(database, key)).sum::<usize>()
-        };
         commands::may_be_slow(spec, arguments)
-            && (self.workspace.slot_count() > 0 || value_bytes() > INLINE_VALUE_BYTES_MAX)
+            && (self.workspace.slot_count() > 0 || self.value_bytes(database, spec, arguments) > INLINE_VALUE_BYTES_MAX)
+    }
+
+    /// The size of the values that a command names.
+    fn value_bytes(&self, database: u8, spec: &Spec, arguments: Arguments<'_>) -> usize {
+        let keys = spec.keys(arguments).into_iter().flatten().filter_map(|position| arguments.get(position));
+        keys.map(|key| self.workspace.key_bytes(database, key)).sum()
+    }
+
+    /// The threads share the memory for replies. A step whose values exceed one share takes the turns of several.
+    fn turn_count(&self) -> u32 {
+        let mut ranges = ArgumentRanges::default();
+        let mut bytes_max = 0;
+        for operation in &self.pending {
+            if let Some((spec, arguments)) = operation.parse(&mut ranges)
+                && commands::may_be_slow(spec, arguments)
+            {
+                bytes_max = bytes_max.max(self.value_bytes(operation.database, spec, arguments));
+            }
+        }
+        let share_bytes = self.shard.reply_bytes_max() / THREADS_MAX as usize;
+        u32::try_from(bytes_max.div_ceil(share_bytes)).unwrap_or(u32::MAX).clamp(1, THREADS_MAX)
     }
 
     fn run_one(&mut self, operation: &Operation, command: (&Spec, Arguments<'_>)) -> Outcome {

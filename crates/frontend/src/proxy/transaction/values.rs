@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use commands::KeySpecFlags;
 use keyspace::{Context, Effects, EventClasses, Keyspace, TouchedKey, Value};
-use resp::{ArgumentRanges, Reply};
+use resp::ArgumentRanges;
 use shard::{EventOverride, Operation, REPLY_BYTES_MIN};
 
 use super::attempt::Attempt;
@@ -84,7 +84,7 @@ impl Copies<'_> {
         if needed_bytes > UNMEASURED_BYTES {
             self.node.stats.memory.measure();
         }
-        let (bytes_max, mut reply) = (home.shard.working_bytes_max(), Reply::new(operation.protocol));
+        let (bytes_max, mut reply) = (home.shard.working_bytes_max(), self.node.new_reply(operation.protocol));
         if needed_bytes > bytes_max as u64 {
             return Err(Stop::refused(NO_MEMORY_IN_PROXY));
         }
