@@ -298,6 +298,11 @@ fn a_damaged_newest_backup_is_not_passed_over() {
     let said = tool.fails("restore backups --files files", &["the newest backup cannot be used", &newest]);
     let name = said.split("--backup ").nth(1).expect("a way out").trim();
     tool.does(&format!("restore backups --files files --backup {name}"), &["1 keys: "]);
+
+    let intact = tool.0.join("backups").join(name);
+    let shard = fs::read_dir(&intact).expect("a folder").flatten().find(|entry| entry.path().is_dir());
+    fs::remove_file(shard.expect("a shard").path().join("log")).expect("it is the test's");
+    tool.does("backups backups", &[&format!("{name}: cannot be used: a file is missing")]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Backups of a server whose data was restored, made anew or changed behind its log.
 
+mod joined;
 mod retention;
 
 use std::fs;

@@ -235,7 +235,10 @@ impl Backup {
     }
 
     /// Whether no file is missing or short, in the store if one is given. It compares no checksums.
-    pub(crate) fn has_all_files(&self, store: Option<&Store>) -> Result<bool, Error> {
+    ///
+    /// # Errors
+    /// If the files cannot be listed.
+    pub fn has_all_files(&self, store: Option<&Store>) -> Result<bool, Error> {
         if let Some(store) = store {
             return store.has_all_files(self);
         }

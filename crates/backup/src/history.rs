@@ -26,9 +26,16 @@ const RECOVERED: &str = "recovered-";
 
 const ALL_SLOTS_SINCE: &str = "all-slots-since-";
 
+const JOINED: &str = "joined-";
+
 /// The name of the marker file for the time at which the last slots arrived from a shard that the backup does not have.
 pub fn all_slots_file(since_ms: u64) -> String {
     format!("{ALL_SLOTS_SINCE}{since_ms}")
+}
+
+/// The name of the marker file for the time at which the copied server has replaced its own data with that of another.
+pub fn joined_file(joined_ms: u64) -> String {
+    format!("{JOINED}{joined_ms}")
 }
 
 /// The name of the marker file for the recovery of a group that the backup does not have.
@@ -154,14 +161,24 @@ impl ShardCopy {
 impl Manifest {
     /// The time before which a removed shard had some of the slots, if the logs reach back further.
     pub fn all_slots_since_ms(&self) -> Option<u64> {
-        self.files.iter().find_map(|file| file.path.strip_prefix(ALL_SLOTS_SINCE)?.parse().ok())
+        self.marked_time_ms(ALL_SLOTS_SINCE)
+    }
+
+    /// The time before which the log is that of another server than the copied one, if the log reaches back further.
+    pub fn joined_ms(&self) -> Option<u64> {
+        self.marked_time_ms(JOINED)
+    }
+
+    fn marked_time_ms(&self, prefix: &str) -> Option<u64> {
+        self.files.iter().find_map(|file| file.path.strip_prefix(prefix)?.parse().ok())
     }
 
     /// The periods in which all slots can be restored, each as its first and last ms.
     pub fn periods(&self) -> Vec<(u64, u64)> {
         let mut forks: Vec<&Fork> = self.forks().filter(|fork| fork.left_ms < fork.began_ms).collect();
         forks.sort_by_key(|fork| fork.left_ms);
-        let mut from_ms = self.earliest_ms().max(self.all_slots_since_ms().unwrap_or(0).min(self.reaches_ms));
+        let marked_ms = self.all_slots_since_ms().max(self.joined_ms()).unwrap_or(0);
+        let mut from_ms = self.earliest_ms().max(marked_ms.min(self.reaches_ms));
         let mut periods = Vec::new();
         for fork in forks {
             periods.push((from_ms, fork.left_ms));

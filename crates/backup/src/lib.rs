@@ -52,7 +52,7 @@ pub use catalog::{Backup, Catalog, cluster_file};
 pub use counts::KeyCounts;
 pub use digest::ShardDigest;
 pub use error::Error;
-pub use history::{Fork, TermChange, all_slots_file, recovery_file};
+pub use history::{Fork, TermChange, all_slots_file, joined_file, recovery_file};
 pub use log::{LogReader, Record};
 pub use manifest::{FileChecksum, Manifest, ShardCopy, SnapshotPosition};
 pub use peak::Peak;

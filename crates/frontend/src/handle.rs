@@ -390,6 +390,16 @@ impl Frontend {
         counts.filter(|(_, count)| *count > 0).collect()
     }
 
+    /// Whether the data of the home shard has ever changed.
+    pub async fn has_written(&self) -> bool {
+        self.service.control.home().shard.read_data().await.revision() > 0
+    }
+
+    /// Records when this server has discarded its own data to join another one, for SHARDCOPY HISTORY.
+    pub fn record_discarded_data(&self, time_ms: u64) {
+        self.service.stats.discarded_ms.store(time_ms, Ordering::Relaxed);
+    }
+
     /// Runs REPLICAOF NO ONE on a server that replicates from Redis or Valkey.
     ///
     /// # Errors

@@ -30,6 +30,16 @@ impl Node {
         self.frontend.key_counts_from(first).await
     }
 
+    /// Whether the data of the home shard has ever changed.
+    pub async fn has_written(&self) -> bool {
+        self.frontend.has_written().await
+    }
+
+    /// Records when this server has discarded its own data to join another one, in ms since 1970. Backups ask for it.
+    pub fn record_discarded_data(&self, time_ms: u64) {
+        self.frontend.record_discarded_data(time_ms);
+    }
+
     /// Whether this node replicates its data from another server (REPLICAOF).
     pub fn follows(&self) -> bool {
         self.frontend.follows()

@@ -28,6 +28,7 @@ mod configured_settings;
 mod configured_source;
 mod crash_marker;
 mod data_files;
+mod discarded_data;
 mod initial_members;
 mod net;
 mod no_disk;

@@ -14,6 +14,7 @@ use crate::admin_service::ports::OperatorPorts;
 use crate::audit::AuditLog;
 use crate::configured_modules::ConfiguredModules;
 use crate::data_files;
+use crate::discarded_data;
 use crate::initial_members;
 use crate::net::acceptor::{Acceptor, Ports};
 use crate::net::stream::Socket;
@@ -140,6 +141,7 @@ fn run(
         };
         drop(acceptor);
         sole_voter::at_stop(&settings, node.pending_restart())?;
+        discarded_data::at_stop(&settings.dir, &node).await?;
         tracing::info!("{reason}: stopping");
         systemd::tell(settings.supervised, if node.pending_restart().is_some() { "RELOADING=1" } else { "STOPPING=1" });
         tokio::select! {
@@ -206,9 +208,11 @@ async fn start_node(
     let opened = platform::open(&settings.dir, store_options)?;
     let left_at = sole_voter::at_start(&settings, &opened).await?;
     saved_users::load(config, &opened).await;
+    let discarded_ms = discarded_data::read(&settings.dir)?;
     let (node, store) = platform::start(config, member_index, None, opened, tls, audit.trail())?;
     // Hold back clients until it is known whether there are RDB or AOF files to load.
     node.loading().hold();
+    discarded_ms.into_iter().for_each(|time_ms| node.record_discarded_data(time_ms));
     Ok(Started { node, store: Some(store), left_at })
 }
 

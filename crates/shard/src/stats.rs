@@ -79,6 +79,8 @@ pub struct Stats {
     pub backup_ms: AtomicU64,
     /// When the ACL users have last changed on this node, in ms since 1970; 0 if they have not since its start.
     pub users_changed_ms: AtomicU64,
+    /// When this server has discarded its own data to join another one, in ms since 1970; 0 if it never has.
+    pub discarded_ms: AtomicU64,
     /// The memory that the node may still allocate.
     pub memory: Arc<NodeMemory>,
     rates: Mutex<Rates>,

@@ -22,7 +22,7 @@ const SIGNATURES: [(&str, &str); 10] = [
 ];
 
 /// What a server writes or removes in a data directory, apart from the segments of the journal and sled's summaries.
-const NAMES: [&str; 22] = [
+const NAMES: [&str; 23] = [
     "node",
     "node.tmp",
     "marks",
@@ -39,6 +39,7 @@ const NAMES: [&str; 22] = [
     "configured-users",
     "configured-settings",
     "left-shard",
+    "discarded-at",
     "raft/conf",
     "raft/db",
     "raft/blobs",

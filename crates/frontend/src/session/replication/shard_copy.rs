@@ -14,8 +14,9 @@
 //! - `DIGEST shard` replies with a log index, the version of the digest, and the digest of the data at that index, all
 //!   as strings. If the digest takes longer than a second, the reply is null: ask again.
 //! - `STARTED` replies with the time in ms at which this process has started. Any node answers.
-//! - `HISTORY` replies with the time in ms since which this node has had the same users. The id and the generation of
-//!   each group that the cluster has recovered follow, as far as it remembers them. Any node answers.
+//! - `HISTORY` replies with the time in ms since which this node has had the same users, and the time at which it
+//!   has discarded its own data to join another server, or 0. The id and the generation of each group that the cluster
+//!   has recovered follow, as far as it remembers them. Any node answers.
 //! - `SCRIPTS` replies with the scripts that SCRIPT LOAD has loaded.
 //! - `INDEXES` replies with the commands that create the search indexes, each encoded as a RESP array.
 //! - `MODULES` replies with the loaded modules, each as `StoredModule` encodes it.
@@ -205,8 +206,9 @@ fn list_history(node: &Service, reply: &mut Reply) {
     });
     let recoveries: Vec<(u128, u64)> = recoveries.collect();
     let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
-    reply.array(1 + 2 * recoveries.len());
+    reply.array(2 + 2 * recoveries.len());
     reply.integer(number(node.stats.users_changed_ms.load(Ordering::Relaxed).max(node.process.started_ms)));
+    reply.integer(number(node.stats.discarded_ms.load(Ordering::Relaxed)));
     for (id, generation) in recoveries {
         reply.bulk(format!("{id:032x}"));
         reply.integer(number(generation));

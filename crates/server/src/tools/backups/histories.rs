@@ -35,6 +35,8 @@ pub(super) struct Histories<'a> {
     pub(super) selection: &'a Selection<'a>,
     /// `--allow-partial`: a refusal becomes a warning.
     pub(super) allows_partial: bool,
+    /// Whether the operator has chosen the backup with `--backup`.
+    pub(super) is_named: bool,
 }
 
 impl Histories<'_> {
@@ -50,6 +52,7 @@ impl Histories<'_> {
             )
         };
         let mut warnings = Vec::from_iter(self.catalog.earlier_rival(self.selection.newest, to_ms).map(of_rival));
+        warnings.extend(self.check_joined(to_ms)?);
         for &Selected { backup, shard } in &self.selection.shards {
             let earlier = self.before(to_ms).find_map(|earlier| {
                 let copy = earlier.manifest.shards.iter().find(|copy| copy.id == shard.id || copy.is_related_to(shard));
@@ -98,6 +101,24 @@ impl Histories<'_> {
             warnings.push(format!("WARNING: {doubt}"));
         }
         Ok(warnings)
+    }
+
+    /// Refuses a time at which the copied server still had data of its own, which it has discarded since.
+    fn check_joined(&self, to_ms: u64) -> anyhow::Result<Option<String>> {
+        let backup = self.selection.newest;
+        let Some(joined_ms) = backup.manifest.joined_ms().filter(|joined_ms| to_ms < *joined_ms) else {
+            return Ok(None);
+        };
+        let doubt = format!(
+            "the server had data of its own at {}, and joined another server at {}. This backup has only the data of \
+             the other one",
+            format_timestamp(to_ms),
+            format_timestamp(joined_ms)
+        );
+        if !self.is_named && !self.allows_partial {
+            bail!("{doubt}. To restore that, add --backup {}. Nothing was changed", backup.name());
+        }
+        Ok(Some(format!("WARNING: {doubt}")))
     }
 
     /// The unseen period of a copy around this time, unless another backup of the same history has seen the time.

@@ -79,8 +79,13 @@ pub(crate) fn restore(
         Some(_) => Selection::of(catalog.choose(to_ms)?),
     };
     selection.unused_backups(&catalog).iter().for_each(|line| terminal.print_status(line));
-    let allows_partial = arguments.allow_partial;
-    let histories = Histories { catalog: &catalog, store: store.as_ref(), selection: &selection, allows_partial };
+    let histories = Histories {
+        catalog: &catalog,
+        store: store.as_ref(),
+        selection: &selection,
+        allows_partial: arguments.allow_partial,
+        is_named: arguments.backup.is_some(),
+    };
     let restore = Restore { arguments, selection: &selection, histories, to_ms, slots, terminal };
     if to_ms.is_none() {
         restore.refuse_missing(&selection.missing_slots())?;

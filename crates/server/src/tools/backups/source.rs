@@ -63,6 +63,8 @@ pub(super) struct Source<'a> {
     listed: Vec<Shard>,
     /// The ids of the shards whose leader has timed out. Requests do not wait for these again.
     leaderless: BTreeSet<String>,
+    /// The latest [`History::discarded_ms`] of the nodes that have listed the shards. The first is the named one.
+    pub(super) discarded_ms: u64,
 }
 
 /// The last copied position in a shard's log. A node that was started on an older copy of its directory has other
@@ -105,6 +107,8 @@ pub(super) struct ShardListing {
 pub(super) struct History {
     /// Since when the users have not changed.
     pub(super) users_since_ms: u64,
+    /// When the node has discarded its own data to join another server; 0 if it never has.
+    discarded_ms: u64,
     /// The id and the generation of each recovered group.
     pub(super) recoveries: Vec<(String, u64)>,
 }
@@ -163,6 +167,7 @@ impl<'a> Source<'a> {
             leaders: BTreeMap::new(),
             listed: Vec::new(),
             leaderless: BTreeSet::new(),
+            discarded_ms: 0,
         }
     }
 
@@ -177,6 +182,8 @@ impl<'a> Source<'a> {
                     let mut listed = read_listed(&listed).ok_or_else(|| unknown_reply(&address))?;
                     // Ask AFTER the listing, so that the listed users are not newer than their time.
                     listed.history = self.ask_history(&address)?;
+                    let discarded_ms = listed.history.as_ref().map_or(0, |history| history.discarded_ms);
+                    self.discarded_ms = self.discarded_ms.max(discarded_ms);
                     self.listed.clone_from(&listed.shards);
                     self.leaders.retain(|id, _| listed.shards.iter().any(|shard| shard.id == *id));
                     return Ok(listed);
@@ -477,8 +484,9 @@ fn read_history(value: &import::Value) -> Option<History> {
         let id = std::str::from_utf8(pair[0].as_bytes()?).ok().filter(|id| is_id(id))?;
         Some((id.to_owned(), number(pair.get(1)?)?))
     };
-    let (since, pairs) = value.as_array()?.split_first()?;
-    Some(History { users_since_ms: number(since)?, recoveries: pairs.chunks(2).map(recovery).collect::<Option<_>>()? })
+    let [since, discarded, pairs @ ..] = value.as_array()? else { return None };
+    let recoveries = pairs.chunks(2).map(recovery).collect::<Option<_>>()?;
+    Some(History { users_since_ms: number(since)?, discarded_ms: number(discarded)?, recoveries })
 }
 
 /// Validates the id of a group, because it becomes the name of a file.

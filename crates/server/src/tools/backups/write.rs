@@ -302,6 +302,9 @@ impl OpenBackup {
         if !self.is_committed() {
             record_forks(&self.writer, &mut self.manifest).map_err(failed)?;
             record_removed_shards(&mut self.writer, &self.manifest).map_err(failed)?;
+            if source.discarded_ms > self.manifest.earliest_ms() {
+                self.writer.create(&backup::joined_file(source.discarded_ms)).map_err(failed)?;
+            }
         }
         self.writer.save(&mut self.manifest).map_err(failed)?;
         self.saved.manifest = self.manifest.clone();
