@@ -43,12 +43,12 @@ fn files_in(folder: PathBuf) -> Vec<PathBuf> {
     fs::read_dir(folder).into_iter().flatten().map(|entry| entry.expect("it is readable").path()).collect()
 }
 
-fn snapshot(server: &Server) -> PathBuf {
+pub(super) fn snapshot(server: &Server) -> PathBuf {
     let files = || files_in(data(server).join("snap")).into_iter().flat_map(files_in);
     wait_for("a snapshot", || files().find(|path| path.extension().is_some_and(|end| end == "snap")))
 }
 
-fn flip_bit(path: &PathBuf, at: u64) {
+pub(super) fn flip_bit(path: &PathBuf, at: u64) {
     let (file, mut byte) = (File::options().read(true).write(true).open(path).expect("the file exists"), [0]);
     file.read_exact_at(&mut byte, at).expect("the file exists");
     file.write_all_at(&[byte[0] ^ 1], at).expect("the file exists");

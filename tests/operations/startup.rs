@@ -133,6 +133,20 @@ fn damage_among_the_last_writes_before_a_kill_is_not_taken_for_a_torn_write() {
 }
 
 #[test]
+fn a_start_on_a_damaged_snapshot_names_the_file_first() {
+    let mut server = Server::start(&[]);
+    assert_eq!(server.client().call(&[b"SET", b"a", &[b'x'; 10_000]]), Value::ok());
+    assert!(!server.client().run("BGREWRITEAOF").is_error(""));
+    let path = super::health::snapshot(&server);
+    server.kill();
+    super::health::flip_bit(&path, 5000);
+    server.relaunch();
+    assert!(!server.process().end().success());
+    let said = server.process().output();
+    assert!(said.contains(&format!("cairn-server: {} is damaged", path.display())), "{said}");
+}
+
+#[test]
 fn a_snapshot_does_not_go_to_the_old_path_of_a_moved_directory() {
     let mut server = Server::start(&[]);
     let (data, moved) = (server.directory().join("data"), server.directory().join("moved"));

@@ -109,7 +109,15 @@ impl std::fmt::Display for GroupError {
 impl std::error::Error for GroupError {}
 
 fn stopped(fatal: &Fatal<Types>) -> GroupError {
-    GroupError::Stopped(fatal.to_string())
+    GroupError::Stopped(describe_fatal(fatal))
+}
+
+/// The text of the error that has stopped a group. openraft puts debug output in front of the errors of our storage,
+/// and has no other way to reach them.
+fn describe_fatal(fatal: &Fatal<Types>) -> String {
+    let text = fatal.to_string();
+    let io_error = format!("{}: ", std::any::type_name::<io::Error>());
+    text.split_once(&io_error).map_or(text.as_str(), |(_, ours)| ours).to_owned()
 }
 
 fn refused(why: &str) -> GroupError {
@@ -168,7 +176,8 @@ impl Group {
         let voted = log.has_voted();
         let raft_config = Arc::new(config.to_raft(!voted && config.catch_up_to.is_none())?);
         let log_state = log.state().clone();
-        let raft = Raft::build(me.0, raft_config, network, log, state).await.map_err(io::Error::other)?;
+        let raft = Raft::build(me.0, raft_config, network, log, state).await;
+        let raft = raft.map_err(|fatal| io::Error::other(describe_fatal(&fatal)))?;
         let (may_vote, lease) = (watch::Sender::new(!voted), Arc::new(Lease::default()));
         let (status, status_seen) = watch::channel(Status::default());
         let inner = Inner {
