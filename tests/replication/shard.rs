@@ -201,6 +201,7 @@ fn without_a_majority_nothing_is_promised_and_nothing_lost() {
     assert!(is_honest, "{reply:?}");
     wait_for("a definite refusal", || client.run("SET k w").is_error("NOREPLICAS").then_some(()));
     assert!(client.run(unchanged).is_error("NOREPLICAS"), "the others may have a newer value");
+    wait_for("no promotion", || client.run("REPLICAOF NO ONE").is_error("ERR The shard has no majority").then_some(()));
     for &at in &others {
         trio.nodes[at].relaunch();
     }

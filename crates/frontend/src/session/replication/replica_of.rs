@@ -170,12 +170,14 @@ async fn become_master(node: &Service, replica: &Replica, may_leave: bool) -> Re
     let (control, until) = (&node.control, tokio::time::Instant::now() + LEADER_WITHIN);
     let mut refusal = "ERR The master did not hand over in time: it may still happen".into();
     while tokio::time::Instant::now() < until {
-        if replica.leads() {
+        if replica.leads() && replica.is_in_touch() {
             // Wait for an odd number of voters BEFORE replying: the operator may stop the previous master next.
             control.until_voters_are_odd().await;
             return node.promote_to_master().await;
         }
-        if let Err(why) = control.take_leadership().await {
+        if !replica.leads()
+            && let Err(why) = control.take_leadership().await
+        {
             refusal = error_line(why);
         }
         tokio::time::sleep(AGAIN_AFTER).await;
@@ -183,7 +185,8 @@ async fn become_master(node: &Service, replica: &Replica, may_leave: bool) -> Re
     if replica.is_in_touch() {
         return Err(refusal);
     }
-    if !may_leave || !control.is_peered() || replica.status().applied.is_none() {
+    // A master that is only cut off must not leave, because the others elect a new one.
+    if replica.leads() || !may_leave || !control.is_peered() || replica.status().applied.is_none() {
         return Err(
             "ERR The shard has no majority. If its other servers are lost for good, use cairn-admin recover".into()
         );
