@@ -342,6 +342,20 @@ fn replication_ends_with_its_line_in_the_configuration() {
     assert!(!rewritten.contains(&line), "{rewritten}");
     restart_with(&mut server, &rewritten);
     await_write(&server);
+
+    // A line that stays after the promotion does not erase the new writes.
+    restart_with(&mut server, &line);
+    await_link(&server);
+    fill(&mut server.client(), &["REPLICAOF NO ONE", "SET new 1"]);
+    for count in 2..4 {
+        restart_with(&mut server, &line);
+        wait_for("a write", || (server.client().run("INCR new") == Value::Integer(count)).then_some(()));
+        assert!(server.process().output().contains("replicaof has no effect"));
+    }
+    fill(&mut server.client(), &[&line]);
+    await_link(&server);
+    restart_with(&mut server, &line);
+    await_link(&server);
 }
 
 #[test]

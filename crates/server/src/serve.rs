@@ -233,7 +233,7 @@ async fn load_and_announce_ready(
         if let Err(why) = Box::pin(modules.load_at_start(node)).await {
             return why;
         }
-        if let Err(why) = crate::configured_source::at_start(node, &config.current()).await {
+        if let Err(why) = crate::configured_source::at_start(node, config).await {
             return why;
         }
         if let Err(why) = data_files::load(node, &config.current(), sets_appendonly).await {

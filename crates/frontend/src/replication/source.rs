@@ -134,8 +134,9 @@ impl Service {
     /// If the shard's log does not accept the change now.
     pub(crate) async fn promote_to_master(&self) -> Result<(), ErrorLine> {
         self.stop_following().await;
-        self.control.home().shard.follow_source(false);
+        // Change the settings BEFORE writes are accepted: the server records the promotion then.
         self.config.adopt_source(None);
+        self.control.home().shard.follow_source(false);
         // Retry, because an entry of the replication that is still in flight may be applied before the entry that ends
         // it.
         for _ in 0..TRIES_MAX {
