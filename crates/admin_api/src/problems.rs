@@ -287,8 +287,11 @@ fn of_shard(cluster: &Cluster, shard: &Shard) -> Option<Problem> {
     }
     let ready = voters().filter(|voter| voter.is_up_to_date()).count();
     let desired = cluster.wanted_voters as usize;
-    (ready < desired)
-        .then(|| warning("member", format!("{name} has {ready} of {desired} voters up to date"), STOP_NO_NODE))
+    let advice = match cluster.nodes.iter().filter(|node| !node.is_draining).count() < desired {
+        true if voters().count() < desired => "add a node, or cancel the drain that `cairn-admin operations` lists",
+        _ => STOP_NO_NODE,
+    };
+    (ready < desired).then(|| warning("member", format!("{name} has {ready} of {desired} voters up to date"), advice))
 }
 
 /// Names a replica that makes no progress. It prefers the leader, which knows the client.

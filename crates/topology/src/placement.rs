@@ -10,8 +10,9 @@
 //! 3. Nodes that hold no replica of the group come last. Among them, those with the fewest replicas are preferred.
 //!
 //! A voter is *lost* if its node has been silent for `cluster-voter-replace-after-ms`, or is draining. Lost voters are
-//! picked if there are too few others, because a voter that may come back is better than none. A node that is being
-//! removed does not come back, so each group gets only as many voters as it will have without that node.
+//! picked if there are too few others, because a voter that may come back is better than none. A live node that is
+//! only drained comes first among them. A node that is being removed does not come back, so each group gets only as many
+//! voters as it will have without that node.
 //!
 //! If all nodes whose home is a shard are draining, the live ones are not lost: they serve the shard's slots until the
 //! slots have migrated.
@@ -162,6 +163,8 @@ enum Rank {
     HiddenVoter,
     /// The node holds no replica of the group.
     Free,
+    /// A voter on a live node that is draining, and stays a member.
+    DrainingVoter,
     LostVoter,
 }
 
@@ -203,8 +206,10 @@ impl<'a> Planner<'a> {
         }
         // A replica that is not a voter yet is useless while its node is unreachable.
         let votes = replica.wanted == Standing::Voter && (replica.is == Standing::Voter || is_live);
+        let stays = is_live && !self.topology.is_being_removed(replica.node);
         match (replica.hidden, votes) {
-            _ if is_lost => (replica.is == Standing::Voter && votes).then_some(Rank::LostVoter),
+            _ if is_lost && (replica.is != Standing::Voter || !votes) => None,
+            _ if is_lost => Some(if stays { Rank::DrainingVoter } else { Rank::LostVoter }),
             (false, true) => Some(Rank::HomeVoter),
             (false, false) => is_live.then_some(Rank::Home),
             (true, true) => Some(Rank::HiddenVoter),
@@ -239,6 +244,15 @@ impl<'a> Planner<'a> {
         self.topology.nodes().keys().filter(|node| !self.topology.is_being_removed(**node)).count()
     }
 
+    /// Whether a draining voter would be needed if a silent voter does not come back. The group then stays as it is,
+    /// because a draining node gets no vote again.
+    fn may_need_draining_voter(&self, candidates: &[Candidate<'_>], wanted: usize) -> bool {
+        let fit = || candidates.iter().filter(|candidate| candidate.rank < Rank::DrainingVoter);
+        let live_count = fit().filter(|candidate| self.liveness.is_live(candidate.node)).count();
+        live_count < odd(wanted).min(fit().count())
+            && candidates.iter().any(|candidate| candidate.rank == Rank::DrainingVoter)
+    }
+
     fn meta(&self) -> Vec<Change> {
         // A draining node must not be needed as the fifth voter, or its drain would never end.
         let undrained_count = self.topology.nodes().keys().filter(|node| !self.topology.is_draining(**node)).count();
@@ -247,7 +261,11 @@ impl<'a> Planner<'a> {
             (_, 0..5) => 3,
             _ => 5,
         };
-        let mut chosen = best(self.ranked(self.topology.meta(), None), wanted);
+        let candidates = self.ranked(self.topology.meta(), None);
+        if self.may_need_draining_voter(&candidates, wanted.min(3)) {
+            return Vec::new();
+        }
+        let mut chosen = best(candidates, wanted);
         let locations: Vec<Location> = chosen.iter().map(|candidate| candidate.location).collect();
         // Three voters in three zones are better than five voters with three in the same zone.
         if locations.len() == 5 && majorities(&locations[..3]) < majorities(&locations) {
@@ -265,6 +283,9 @@ impl<'a> Planner<'a> {
         let wanted = if self.respects_drains { factor.min(self.staying_count()) } else { 1 };
         let mut candidates = self.ranked(&shard.replicas, shard.leader.map(|leader| leader.node));
         candidates.extend(self.free(id, shard));
+        if self.may_need_draining_voter(&candidates, wanted) {
+            return Vec::new();
+        }
         let chosen = best(candidates, wanted);
         let mut voters: BTreeSet<ReplicaId> = chosen.iter().filter_map(Candidate::id).collect();
         let mut changes = Vec::new();
@@ -281,9 +302,11 @@ impl<'a> Planner<'a> {
 
 /// Picks an odd number of voters from the candidates, at most `wanted`.
 fn best(candidates: Vec<Candidate<'_>>, wanted: usize) -> Vec<Candidate<'_>> {
-    let (lost, fit) = candidates.into_iter().partition(|candidate| candidate.rank == Rank::LostVoter);
+    let (lost, others): (Vec<_>, _) = candidates.into_iter().partition(|candidate| candidate.rank == Rank::LostVoter);
+    let (draining, fit) = others.into_iter().partition(|candidate| candidate.rank == Rank::DrainingVoter);
     let mut chosen = Vec::with_capacity(wanted);
     spread(&mut chosen, fit, wanted);
+    spread(&mut chosen, draining, wanted);
     spread(&mut chosen, lost, wanted);
     chosen.truncate(odd(chosen.len()));
     chosen

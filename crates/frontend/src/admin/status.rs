@@ -158,7 +158,8 @@ fn of_topology(topology: &Topology, view: &View) -> Cluster {
     let shards: Vec<Shard> = used.into_iter().map(|(id, known)| shard(topology, view, *id, known)).collect();
     let migrations = topology.past_migrations().iter().chain(topology.migrations()).filter(|known| !known.is_pending());
     let operations = topology.operations().iter().map(|known| operation(topology, known));
-    let staying = topology.nodes().keys().filter(|id| !topology.is_draining(**id)).count();
+    // A node that is only drained keeps its votes until others can take them.
+    let staying = topology.nodes().keys().filter(|id| !topology.is_being_removed(**id)).count();
     // Round down to an odd number, because a group has an odd number of voters.
     let possible = u32::try_from(staying.saturating_sub(1) | 1).unwrap_or(u32::MAX);
     Cluster {

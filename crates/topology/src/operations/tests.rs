@@ -154,3 +154,25 @@ fn a_forced_removal_from_three_nodes_ends_but_a_forced_drain_keeps_three_voters(
     run_operations(&mut world);
     assert_eq!(world.topology.node(node(3)), None);
 }
+
+#[test]
+fn a_draining_node_keeps_its_votes_while_another_voter_is_replaced() {
+    let mut world = World::create(3, 0);
+    world.converge();
+    world.apply(&drain(3, true));
+    run_operations(&mut world);
+    meet(&mut world.topology, &mut single(4), 604);
+    let mut liveness = crate::Liveness::all_live(&world.topology);
+    let mut planned = |silent_ms| {
+        liveness.silent_ms.insert(node(2), silent_ms);
+        crate::plan(&world.topology, &liveness, crate::QUIET_MS, &mut || crate::ReplicaId(u64::MAX)).concat()
+    };
+    let drops_draining = |change: &Change| match *change {
+        Change::Want { group, replica, .. } => {
+            world.topology.replicas(group).iter().any(|known| known.id == replica && known.node == node(3))
+        }
+        _ => false,
+    };
+    let silences_ms = [0, crate::LIVE_WITHIN_MS + 1, u64::MAX];
+    assert_eq!(silences_ms.map(|silent_ms| planned(silent_ms).iter().any(drops_draining)), [true, false, false]);
+}
