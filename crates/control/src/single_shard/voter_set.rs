@@ -233,6 +233,14 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
 }
 
 async fn take_step(node: &ControlPlane, group: &Group, status: &Status, local: Member) {
+    if status.is_joint() && !status.next_voters.contains(&local.replica) {
+        // The leader that began the change has failed. Only one of the new voters can finish it.
+        let home = node.home();
+        if let Some(to) = node.successor(&home, |member| status.next_voters.contains(&member.replica)) {
+            home.transfer_leadership(|member| member.replica == to).await;
+        }
+        return;
+    }
     if status.is_joint() {
         return report("finishing a change of voters", group.finish_change(true)).await;
     }
