@@ -75,7 +75,7 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
 
 fn of_rival(node: &Service) -> Option<Problem> {
     const PROMOTE: &str = "start the other servers, so that the shard fails over. A promotion may lose their last writes. If they are gone for good, send";
-    const SAVE: &str = "if it has keys that you need, save them with BGSAVE";
+    const SAVE: &str = "if it has keys that you need, save them with BGSAVE and move the file out of its dir";
     if let Some(rival) = node.control.superseded_by() {
         let Rival { address, role, .. } = &rival;
         let advice = match role {
@@ -108,7 +108,7 @@ fn of_rival(node: &Service) -> Option<Problem> {
         (false, _) if node.control.home().is_in_touch() => return None,
         (false, _) => (
             format!("has lost its master: {address} has returned without the data"),
-            format!("{PROMOTE} NODE REPLICAOF NO ONE. Save the keys of {address} that you need with BGSAVE, and then send it REPLICAOF with the address NODE"),
+            format!("{PROMOTE} NODE REPLICAOF NO ONE. Save the keys of {address} that you need with BGSAVE, move the file out of its dir, and then send it REPLICAOF with the address NODE"),
         ),
     };
     let member = member.map(|id| id.to_string()).unwrap_or_default();

@@ -20,7 +20,7 @@ pub(super) fn of_second_master(node: &Service) -> Option<Problem> {
         Some(address) => (
             format!("and {address} are both masters, with different data"),
             format!(
-                "if {address} has keys that you need, save them with BGSAVE. Then send it REPLICAOF with the address NODE"
+                "if {address} has keys that you need, save them with BGSAVE and move the file out of its dir. Then send it REPLICAOF with the address NODE"
             ),
         ),
         None => (
