@@ -9,8 +9,8 @@ use corosensei::{CoroutineResult, Yielder};
 
 use crate::engine::Engine;
 
-/// The size of a coroutine's stack. Only the pages that a script touches take memory.
-const STACK_BYTES: usize = 8 << 20;
+/// The size of a coroutine's stack. Only the pages that a script touches take memory, but an rlimit counts all.
+pub const COROUTINE_STACK_BYTES: usize = 8 << 20;
 /// How many engines and stacks a thread keeps for later coroutines.
 const IDLE_MAX: usize = 64;
 
@@ -58,7 +58,7 @@ impl<Request, Answer, Output> Coroutine<Request, Answer, Output> {
     ) -> io::Result<Self> {
         let (mut engine, stack) = match IDLE.with_borrow_mut(Vec::pop) {
             Some(idle) => idle,
-            None => (Box::new(Engine::new(memory_bytes_max)), DefaultStack::new(STACK_BYTES)?),
+            None => (Box::new(Engine::new(memory_bytes_max)), DefaultStack::new(COROUTINE_STACK_BYTES)?),
         };
         // corosensei copies a closure to the new stack only up to 1 KiB.
         let function = Box::new(function);

@@ -48,7 +48,7 @@ mod translate;
 mod vararg;
 mod vm;
 
-pub use coroutine::{Coroutine, Requester, Suspension};
+pub use coroutine::{COROUTINE_STACK_BYTES, Coroutine, Requester, Suspension};
 pub use engine::Engine;
 pub use header::{Header, ScriptFlags};
 pub use libraries::{Function, Libraries, Library, RestorePolicy};

@@ -124,6 +124,20 @@ fn scripts_across_shards_at_the_same_time() {
     assert!(starts.iter().max() >= ends.iter().min(), "no script has waited");
 }
 
+#[test]
+fn the_stacks_of_many_scripts_across_shards_end_no_node() {
+    let mut cluster = cluster_of(UNDER_RLIMIT);
+    let port = cluster.proxy_port(0);
+    assert_eq!(send(&mut Client::connect(port), "SET a «200000 x»"), None);
+    super::headroom::cap_tightly(&mut cluster.list[0]);
+    wait_for("the limit", || {
+        (super::headroom::number(&cluster.list[0], "cairn_node_headroom_bytes") < GIB / 8).then_some(())
+    });
+    let script = "local copies = {} for i = 1, 5 do copies[i] = redis.call('get', 'a') .. i end return #copies";
+    let mut clients: Vec<Client> = (0..60).map(|_| begin(port, script)).collect();
+    clients.iter_mut().for_each(|client| assert_eq!(client.reply().expect("a reply"), Value::Integer(5)));
+}
+
 /// A transaction reserves the keys that it has lost before. So each attempt of this script reads a new key, which is
 /// named after the second in which another client writes it.
 #[test]

@@ -102,6 +102,9 @@ pub enum ScriptFailure {
 pub struct SuspendedScript(Coroutine<Option<ScriptRequest>, Bytes, Result<ScriptResult, ScriptFailure>>);
 
 impl SuspendedScript {
+    /// The size of the stack that each script has.
+    pub const STACK_BYTES: usize = scripting::COROUTINE_STACK_BYTES;
+
     /// Prepares a script. It begins at the first [`Self::resume`].
     ///
     /// # Errors

@@ -179,7 +179,8 @@ pub(super) async fn run(
     let (libraries, modules) =
         scripts.functions.as_ref().map(|all| (all.libraries.clone(), all.modules.clone())).unwrap_or_default();
     let node = attempt.sender.node;
-    let _permit = node.transactions.scripts.acquire().await.expect("the semaphore is never closed");
+    let permit_count = permit_count(node.control.home().shard.script_memory_bytes());
+    let _permits = node.transactions.scripts.acquire_many(permit_count).await.expect("the semaphore is never closed");
     let _large = if scripts.is_large { Some(node.scripts.large.acquire().await) } else { None };
     if scripts.is_large {
         node.stats.memory.measure();
@@ -226,6 +227,12 @@ pub(super) async fn run(
     let reply = std::mem::take(&mut result.reply);
     results.push(result);
     Ok(reply.into())
+}
+
+/// How many of the [`SCRIPTS_MAX`] permits a script takes, so that all stacks fit into half of the memory for scripts.
+fn permit_count(all_bytes: usize) -> u32 {
+    let count = (2 * SCRIPTS_MAX * SuspendedScript::STACK_BYTES).div_ceil(all_bytes.max(1));
+    count.min(SCRIPTS_MAX) as u32
 }
 
 /// How long a script has computed since its last command.
