@@ -1,6 +1,7 @@
 //! Backups of a server whose data was restored, made anew or changed behind its log.
 
 mod joined;
+mod promoted;
 mod retention;
 
 use std::fs;
@@ -17,7 +18,7 @@ use crate::harness::nodes::{Nodes, address};
 use crate::harness::s3::{BUCKET, S3, point_at};
 use crate::harness::server::Process;
 use crate::harness::trio::Trio;
-use crate::harness::{Client, Directory, Server, TIMEOUT, Value, relay, wait_for, wire};
+use crate::harness::{Client, Directory, Server, Value, relay, wait_for};
 use crate::operations::admin_cli::Admin;
 use crate::replication::replicaof::{DEBUG, fill};
 
@@ -431,25 +432,6 @@ fn a_continuous_backup_outlives_a_lost_disk_and_a_store_that_hangs() {
 
     let refusal = tool.fails("restore backups --files out", &["was made anew", "where it had up to 2"]);
     tool.does(&format!("restore backups --files out {}", choice_before_loss(&refusal)), &["backup: 2 in database 0"]);
-}
-
-#[test]
-fn a_continuous_backup_of_a_superseded_master_exits_and_names_the_new_one() {
-    let (tool, mut master) = (Tool::new(), Server::start(&[]));
-    fill(&mut master.client(), &["SET a 1"]);
-    let replica = Server::start(&[]);
-    // A server restarts when it joins or leaves a shard.
-    let ask = |words: &[&[u8]]| Client::try_connect(wire::local(replica.port), TIMEOUT).ok()?.try_call(words).ok();
-    assert_eq!(replica.client().run(&format!("REPLICAOF 127.0.0.1 {}", master.port)), Value::ok());
-    wait_for("the replica", || ask(&[b"GET", b"a"]).filter(|reply| *reply == Value::bulk("1")));
-    wait_for("its link", || (replica.info("master_link_status") == "up").then_some(()));
-    let mut follower = Follower::start(&tool, master.port);
-    master.kill();
-    assert_eq!(replica.client().run("REPLICAOF NO ONE"), Value::ok());
-    wait_for("a write", || ask(&[b"SET", b"b", b"1"]).filter(|reply| *reply == Value::ok()));
-    master.relaunch();
-    assert!(!follower.1.end().success());
-    follower.await_line(&format!("{} is the master", address(replica.port)));
 }
 
 #[test]

@@ -222,7 +222,7 @@ fn copied_shards(service: &Service, client: &Client) -> Option<Vec<(u128, String
     let Some(cluster) = control.cluster() else {
         let home = control.home();
         let group = home.group()?;
-        let voters = home.status().voters;
+        let raft::Status { voters, learners, .. } = home.status();
         // The only voter may have had another port when it was recorded, as after `restore --dir`.
         let address = |voter| match control.client_address(voter) {
             recorded if voters.len() == 1 && home.leads() => {
@@ -230,7 +230,9 @@ fn copied_shards(service: &Service, client: &Client) -> Option<Vec<(u128, String
             }
             recorded => recorded,
         };
-        let addresses = voters.values().map(address).collect();
+        // A learner may be promoted.
+        let of_learners = learners.values().map(|learner| control.client_address(learner));
+        let addresses = voters.values().map(address).chain(of_learners).collect();
         return Some(vec![(group.id().0, shown(&SlotSet::all()), addresses)]);
     };
     let topology = cluster.topology()?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use backup::{KeyCounts, ShardDigest};
 use import::{Endpoint, Environment as _, Failure, Link};
-use raft::Clock as _;
+use raft::{Clock as _, GroupId};
 
 use super::short_id;
 use crate::process::clock::SystemClock;
@@ -20,6 +20,9 @@ const ASK_EVERY: Duration = Duration::from_millis(200);
 
 /// A part of the error with which a former master refuses all requests, until an operator decides about its data.
 const SUPERSEDED: &str = ", and this server has other data";
+
+/// A part of the error for a server that has taken the address of the named node.
+const DISPLACED: &str = "is another server or cluster now";
 
 /// What an error reply to SHARDCOPY means for the backup.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,8 +64,12 @@ pub(super) struct Source<'a> {
     leaders: BTreeMap<String, String>,
     /// The shards in the last listing.
     listed: Vec<Shard>,
+    /// The address that has answered with that listing. It may differ from the one that the node announces.
+    listed_by: String,
     /// The ids of the shards whose leader has timed out. Requests do not wait for these again.
     leaderless: BTreeSet<String>,
+    /// Since when only servers with other data have listed their shards, by the monotonic clock.
+    displaced_since_ns: Option<u64>,
     /// The latest [`History::discarded_ms`] of the nodes that have listed the shards. The first is the named one.
     pub(super) discarded_ms: u64,
 }
@@ -101,6 +108,17 @@ pub(super) struct ShardListing {
     pub(super) shards: Vec<Shard>,
     /// `None` if the node refuses to tell, as Cairn 0.3.0 does.
     pub(super) history: Option<History>,
+}
+
+impl ShardListing {
+    /// Whether this has one of the earlier shards, or a shard that a recovery or a promotion has made of one.
+    fn continues(&self, earlier: &[Shard]) -> bool {
+        let groups = |shards: &[Shard]| -> Vec<GroupId> {
+            shards.iter().filter_map(|shard| u128::from_str_radix(&shard.id, 16).ok()).map(GroupId).collect()
+        };
+        let earlier = groups(earlier);
+        groups(&self.shards).into_iter().any(|group| earlier.iter().any(|old| group == *old || group.continues(*old)))
+    }
 }
 
 /// The source's reply to `SHARDCOPY HISTORY`.
@@ -166,27 +184,30 @@ impl<'a> Source<'a> {
             tails: BTreeMap::new(),
             leaders: BTreeMap::new(),
             listed: Vec::new(),
+            listed_by: String::new(),
             leaderless: BTreeSet::new(),
+            displaced_since_ns: None,
             discarded_ms: 0,
         }
     }
 
     /// Lists the shards. Asks the known leaders first, then the node that the operator named, and then all others.
+    ///
+    /// A server with unrelated data may have the address of a node. Its listing counts only if all nodes were replaced.
     pub(super) fn list(&mut self) -> Result<ShardListing, CopyError> {
-        let others = self.listed.iter().flat_map(|shard| &shard.addresses);
+        let members = distinct(self.listed.iter().flat_map(|shard| &shard.addresses));
         let mut lost = String::new();
         let mut superseded = None;
-        for address in distinct(self.leaders.values().chain([&self.endpoint.address]).chain(others)) {
+        let mut unrelated = Vec::new();
+        for address in distinct(self.leaders.values().chain([&self.endpoint.address]).chain(&members)) {
             match self.call(&address, &[b"SHARDCOPY", b"LIST"]) {
                 Ok(listed) => {
-                    let mut listed = read_listed(&listed).ok_or_else(|| unknown_reply(&address))?;
-                    // Ask AFTER the listing, so that the listed users are not newer than their time.
-                    listed.history = self.ask_history(&address)?;
-                    let discarded_ms = listed.history.as_ref().map_or(0, |history| history.discarded_ms);
-                    self.discarded_ms = self.discarded_ms.max(discarded_ms);
-                    self.listed.clone_from(&listed.shards);
-                    self.leaders.retain(|id, _| listed.shards.iter().any(|shard| shard.id == *id));
-                    return Ok(listed);
+                    let listed = read_listed(&listed).ok_or_else(|| unknown_reply(&address))?;
+                    let was_single = members.len() <= 1 && address == self.listed_by;
+                    if self.listed.is_empty() || was_single || listed.continues(&self.listed) {
+                        return self.adopt(&address, listed);
+                    }
+                    unrelated.push((address, listed));
                 }
                 Err(Failure::Refused(why)) if Refusal::of(&why) == Refusal::UnknownCommand => {
                     return Err(CopyError::Failed(anyhow!("{address} is no Cairn server of this version: {why}")));
@@ -200,7 +221,38 @@ impl<'a> Source<'a> {
                 Err(failure) => lost = failure.to_string(),
             }
         }
-        Err(superseded.map_or(CopyError::Lost(lost), CopyError::Failed))
+        let is_replaced = |member: &String| unrelated.iter().any(|(address, _)| address == member);
+        let are_all_replaced = members.iter().all(is_replaced);
+        let named = unrelated.iter().position(|(address, _)| *address == self.endpoint.address);
+        match (superseded, named.map(|at| unrelated.swap_remove(at))) {
+            (Some(why), _) => Err(CopyError::Failed(why)),
+            (None, Some((address, listed))) if are_all_replaced => self.adopt(&address, listed),
+            (None, Some((address, _))) => Err(self.displaced(&address)),
+            (None, None) => Err(CopyError::Lost(lost)),
+        }
+    }
+
+    /// Makes a node's listing the current one, and completes it.
+    fn adopt(&mut self, address: &str, mut listed: ShardListing) -> Result<ShardListing, CopyError> {
+        // Ask AFTER the listing, so that the listed users are not newer than their time.
+        listed.history = self.ask_history(address)?;
+        let discarded_ms = listed.history.as_ref().map_or(0, |history| history.discarded_ms);
+        self.discarded_ms = self.discarded_ms.max(discarded_ms);
+        self.displaced_since_ns = None;
+        address.clone_into(&mut self.listed_by);
+        self.listed.clone_from(&listed.shards);
+        self.leaders.retain(|id, _| listed.shards.iter().any(|shard| shard.id == *id));
+        Ok(listed)
+    }
+
+    /// The error while the named server has unrelated data and no other node answers. It is fatal after the timeout.
+    fn displaced(&mut self, address: &str) -> CopyError {
+        let now_ns = SystemClock.monotonic_ns();
+        let why = format!("{address} {DISPLACED}, and no node with the copied data answers");
+        if now_ns - *self.displaced_since_ns.get_or_insert(now_ns) < u64::from(self.timeout_seconds) * 1_000_000_000 {
+            return CopyError::Lost(why);
+        }
+        CopyError::Failed(anyhow!("{why}. Name the right server with --from"))
     }
 
     fn ask_history(&mut self, address: &str) -> Result<Option<History>, CopyError> {
@@ -416,7 +468,9 @@ impl<'a> Source<'a> {
             Ok(listed) if listed.shards.iter().all(|listed| listed.id != shard.id) => {
                 Err(CopyError::Outdated(format!("shard {} is gone or has a new id", short_id(&shard.id))))
             }
-            Err(CopyError::Failed(why)) if why.to_string().contains(SUPERSEDED) => Err(CopyError::Failed(why)),
+            Err(CopyError::Failed(why)) if [SUPERSEDED, DISPLACED].iter().any(|end| why.to_string().contains(end)) => {
+                Err(CopyError::Failed(why))
+            }
             _ => Ok(()),
         }
     }
