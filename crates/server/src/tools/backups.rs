@@ -3,7 +3,8 @@
 //! Each job has a main module and some helpers:
 //!
 //! - `take` runs the `backup` job, including `--follow`. `source` sends requests to the leader of each shard, `write`
-//!   writes one backup, and `upload` sends it to the object store and applies `--keep`.
+//!   writes one backup, and `upload` sends it to the object store and applies `--keep`. `listing` parses the source's
+//!   description of itself.
 //! - `list` lists backups, and `verify` reads and checks them.
 //! - `restore` chooses and checks a backup. `rebuild` replays each shard's log and writes an RDB file. `fill` fills a
 //!   data directory whose shards differ from those of the backup, and `staging` makes filling a directory atomic.
@@ -26,6 +27,7 @@ mod consistent_cut;
 mod fill;
 mod histories;
 mod list;
+mod listing;
 mod log_items;
 mod log_show;
 mod log_skip;

@@ -19,9 +19,10 @@ use raft::Clock as _;
 use slot::SLOT_COUNT;
 
 use super::histories::record_forks;
+use super::listing::{Shard, ShardListing};
 use super::removals::Removals;
 use super::removed_shards::record_removed_shards;
-use super::source::{CopyError, Shard, ShardListing, Source};
+use super::source::{CopyError, Source};
 use super::verify::{counted_keys, first_counts};
 use super::{short_id, show_coverage};
 use crate::process::clock::SystemClock;
