@@ -80,6 +80,7 @@ fn the_own_writes_of_a_writable_replica_are_copied() {
     running.signal(Signal::INT);
     assert!(running.end().success(), "{}", running.output());
     assert_eq!(target.client().run("GET a"), Value::bulk("new"));
+    assert!(running.output().contains("is a replica, and the copy lacks"), "{}", running.output());
 }
 
 #[test]

@@ -287,6 +287,7 @@ impl LiveCopy<'_> {
                 .into_iter()
                 .chain(self.keys.uncompared.clone())
                 .chain(self.surplus_users.clone())
+                .chain(self.origin.replica_warning())
                 .collect(),
             databases,
         }
