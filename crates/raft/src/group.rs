@@ -112,6 +112,10 @@ fn stopped(fatal: &Fatal<Types>) -> GroupError {
     GroupError::Stopped(describe_fatal(fatal))
 }
 
+fn not_opened(fatal: &Fatal<Types>) -> io::Error {
+    io::Error::other(describe_fatal(fatal))
+}
+
 /// The text of the error that has stopped a group. openraft puts debug output in front of the errors of our storage,
 /// and has no other way to reach them.
 fn describe_fatal(fatal: &Fatal<Types>) -> String {
@@ -176,8 +180,7 @@ impl Group {
         let voted = log.has_voted();
         let raft_config = Arc::new(config.to_raft(!voted && config.catch_up_to.is_none())?);
         let log_state = log.state().clone();
-        let raft = Raft::build(me.0, raft_config, network, log, state).await;
-        let raft = raft.map_err(|fatal| io::Error::other(describe_fatal(&fatal)))?;
+        let raft = Raft::build(me.0, raft_config, network, log, state).await.map_err(|fatal| not_opened(&fatal))?;
         let (may_vote, lease) = (watch::Sender::new(!voted), Arc::new(Lease::default()));
         let (status, status_seen) = watch::channel(Status::default());
         let inner = Inner {
