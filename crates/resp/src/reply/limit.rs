@@ -130,14 +130,16 @@ impl Reply {
         !self.is_discarding()
     }
 
-    /// Makes the buffer large enough for `length`, or overflows.
+    /// Makes the buffer large enough for `length`, or overflows. An encoder that cannot overflow here leaves the doubling
+    /// to the write, which may fit into reserved space.
     #[cold]
     fn grow(&mut self, length: usize) {
-        let capacity = self.next_capacity(length);
+        let last_step = self.last_step(length);
         let buffer = &mut self.buffer;
         let Some(memory) = self.memory.as_ref().filter(|_| self.limit != usize::MAX) else {
-            return buffer.reserve_exact(capacity - buffer.len());
+            return buffer.reserve_exact(last_step.map_or(0, |capacity| capacity - buffer.len()));
         };
+        let capacity = last_step.unwrap_or_else(|| length.max(2 * buffer.capacity()));
         let mut try_grow = |capacity: usize| {
             let mut allocate = || buffer.try_reserve_exact(capacity - buffer.len()).is_ok();
             if length > UNCHECKED_BYTES { memory.try_allocate(capacity, &mut allocate) } else { allocate() }
@@ -147,12 +149,11 @@ impl Reply {
         }
     }
 
-    /// Doubles the capacity. One step replaces the last doublings, so that all allocations take at most twice the limit.
-    fn next_capacity(&self, length: usize) -> usize {
-        let capacity = self.buffer.capacity();
+    /// The capacity that replaces the last doublings of the buffer, so that all its allocations take at most twice the limit.
+    fn last_step(&self, length: usize) -> Option<usize> {
         // Many replies with small limits may share a buffer. It must not grow for each of them.
-        let is_last_step = length > LARGE_BYTES && capacity > self.limit / 4 && self.room() > LARGE_BYTES;
-        if is_last_step { self.limit + LARGE_BYTES / 4 } else { length.max(2 * capacity) }
+        let is_due = length > LARGE_BYTES && self.buffer.capacity() > self.limit / 4 && self.room() > LARGE_BYTES;
+        is_due.then(|| self.limit + LARGE_BYTES / 4)
     }
 
     /// Makes space for replies of a known size, so that a large buffer does not double for the last of them.
@@ -228,6 +229,14 @@ mod tests {
         assert_eq!(write(100 << 20, 10), (false, true), "it takes a smaller step if it cannot double");
         assert_eq!(write(100 << 20, 13), (true, true));
         assert_eq!(write(usize::MAX, 13), (false, false));
+    }
+
+    #[test]
+    fn a_reply_that_fills_reserved_space_does_not_double_it() {
+        let mut reply = Reply::new(Protocol::Resp2);
+        reply.reserve(1 << 20);
+        reply.raw(&vec![0; 1 << 20]);
+        assert_eq!(reply.capacity(), 1 << 20);
     }
 
     #[test]

@@ -45,8 +45,10 @@ impl Runner {
         operations: Vec<Operation>,
     ) -> Self {
         let mut replies = node.new_reply(Protocol::Resp2);
-        // The claim would refuse more.
-        replies.set_limit((shard.reply_bytes_max() / 2).max(REPLY_BYTES_MIN));
+        // The claim would refuse more than half. A node with ample memory goes on, to name a fixed limit in its error.
+        let bytes_max = shard.reply_bytes_max();
+        let is_ample = bytes_max > shard::COMMAND_BYTES_MAX;
+        replies.set_limit(if is_ample { bytes_max } else { (bytes_max / 2).max(REPLY_BYTES_MIN) });
         workspace.working_bytes_max = shard.working_bytes_max();
         Self {
             workspace,
