@@ -130,7 +130,7 @@ impl Reply {
         !self.is_discarding()
     }
 
-    /// Makes the buffer large enough for `length`, or overflows. An encoder that cannot overflow here leaves the doubling
+    /// Makes the buffer large enough for `length`, or overflows. Without a memory or a limit, the doubling is left
     /// to the write, which may fit into reserved space.
     #[cold]
     fn grow(&mut self, length: usize) {
@@ -149,7 +149,7 @@ impl Reply {
         }
     }
 
-    /// The capacity that replaces the last doublings of the buffer, so that all its allocations take at most twice the limit.
+    /// The capacity that replaces the last doublings, so that all allocations take at most twice the limit.
     fn last_step(&self, length: usize) -> Option<usize> {
         // Many replies with small limits may share a buffer. It must not grow for each of them.
         let is_due = length > LARGE_BYTES && self.buffer.capacity() > self.limit / 4 && self.room() > LARGE_BYTES;
