@@ -3,13 +3,13 @@
 use super::moment;
 use crate::backup::tool::Tool;
 use crate::harness::nodes::address;
-use crate::harness::{Client, Server, TIMEOUT, Value, wait_for, wire};
+use crate::harness::{Server, Value, wait_for};
 use crate::replication::replicaof::fill;
+use crate::sentinel::promotion::ask;
 
 /// Waits until a server, which may be restarting, has the keys of the master.
 fn await_keys(server: &Server) {
-    let count = || Client::try_connect(wire::local(server.port), TIMEOUT).ok()?.try_call(&[b"EXISTS", b"a", b"b"]).ok();
-    wait_for("the master's keys", || count().filter(|count| *count == Value::Integer(2)));
+    wait_for("the master's keys", || ask(server.port, "EXISTS a b").filter(|count| *count == Value::Integer(2)));
 }
 
 /// Joins `server` to `master`. Returns a time before that.
