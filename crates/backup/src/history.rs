@@ -164,7 +164,7 @@ impl Manifest {
         self.marked_time_ms(ALL_SLOTS_SINCE)
     }
 
-    /// The time before which the log is that of another server than the copied one, if the log reaches back further.
+    /// When the copied server joined another one, if the log reaches back further. Earlier entries are the other's.
     pub fn joined_ms(&self) -> Option<u64> {
         self.marked_time_ms(JOINED)
     }

@@ -114,8 +114,8 @@ impl<'o> Origin<'o> {
     pub(super) fn replica_warning(&self) -> Option<String> {
         self.is_replica.then(|| {
             format!(
-                "{} is a replica, and the copy lacks what that has not received yet. Before a switch-over, import from \
-                 its master",
+                "{} is a replica, and the copy lacks any writes that have not reached it yet. Before a switch-over, \
+                 import from its master",
                 self.endpoint.address
             )
         })

@@ -130,8 +130,8 @@ impl Reply {
         !self.is_discarding()
     }
 
-    /// Makes the buffer large enough for `length`, or overflows. Without a memory or a limit, the doubling is left
-    /// to the write, which may fit into reserved space.
+    /// Makes the buffer large enough for `length`, or overflows. An encoder without a [`BufferMemory`] or a limit does
+    /// not double here, because the write may still fit into reserved space.
     #[cold]
     fn grow(&mut self, length: usize) {
         let last_step = self.last_step(length);

@@ -45,7 +45,8 @@ impl Runner {
         operations: Vec<Operation>,
     ) -> Self {
         let mut replies = node.new_reply(Protocol::Resp2);
-        // The claim would refuse more than half. A node with ample memory goes on, to name a fixed limit in its error.
+        // The claim refuses replies above half of this limit, so stop building them there. With ample memory, keep the
+        // whole limit: a huge read then gets the error for replies above 1 GB.
         let bytes_max = shard.reply_bytes_max();
         let is_ample = bytes_max > shard::COMMAND_BYTES_MAX;
         replies.set_limit(if is_ample { bytes_max } else { (bytes_max / 2).max(REPLY_BYTES_MIN) });

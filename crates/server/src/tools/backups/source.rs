@@ -69,9 +69,9 @@ pub(super) struct Source<'a> {
     listed_by: String,
     /// The ids of the shards whose leader has timed out. Requests do not wait for these again.
     leaderless: BTreeSet<String>,
-    /// Since when only servers with other data have listed their shards, by the monotonic clock.
+    /// When the server of `--from` was first found to have unrelated data, by the monotonic clock.
     displaced_since_ns: Option<u64>,
-    /// The latest [`History::discarded_ms`] of the nodes that have listed the shards. The first is the named one.
+    /// The latest [`History::discarded_ms`] of the nodes that have answered, which begin with that of `--from`.
     pub(super) discarded_ms: u64,
 }
 
