@@ -4,11 +4,10 @@
 //! `dir/cairn-replicaof` records that the last start had the directive:
 //!
 //! - If the directive is gone, replication ends, as after a restart of Redis.
-//! - If the file holds the directive's address, the server was promoted. The directive then has no effect, because a full
-//!   sync would erase the writes since the promotion.
+//! - The file holds the directive's address, followed by [`FOLLOWING`]. A promotion cuts that word off, which needs no
+//!   free space. The directive then has no effect, because a full sync would erase the writes since the promotion.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 
@@ -17,6 +16,7 @@ use node::Node;
 use node::config::{Config, Member};
 
 const FILE: &str = "cairn-replicaof";
+const FOLLOWING: &str = " following";
 
 /// Compares the directive with that of the last start. Called before clients are admitted.
 pub(crate) async fn at_start(node: &Node, config: &Config) -> anyhow::Result<()> {
@@ -25,13 +25,9 @@ pub(crate) async fn at_start(node: &Node, config: &Config) -> anyhow::Result<()>
         return Ok(());
     }
     let path = Path::new(&settings.dir).join(FILE);
-    let recorded = match fs::read(&path) {
-        Err(why) if why.kind() == io::ErrorKind::NotFound => None,
-        read => Some(read.with_context(|| path.display().to_string())?),
-    };
+    let recorded = storage::read_if_present(&path)?;
     if let Some(source) = &settings.replicaof {
-        apply_directive(config, source, path, recorded.as_deref());
-        return Ok(());
+        return apply_directive(config, source, path, recorded.as_deref());
     }
     let had_directive = recorded.is_some();
     if node.follows() && (had_directive || settings.replicates_no_one) {
@@ -43,7 +39,7 @@ pub(crate) async fn at_start(node: &Node, config: &Config) -> anyhow::Result<()>
 }
 
 /// Drops the directive if the server was promoted. Otherwise records the directive now, and a promotion when it happens.
-fn apply_directive(config: &Config, source: &Member, path: PathBuf, recorded: Option<&[u8]>) {
+fn apply_directive(config: &Config, source: &Member, path: PathBuf, recorded: Option<&[u8]>) -> anyhow::Result<()> {
     let address = source.to_string();
     if recorded == Some(address.as_bytes()) {
         tracing::warn!(
@@ -52,17 +48,17 @@ fn apply_directive(config: &Config, source: &Member, path: PathBuf, recorded: Op
             source.host,
             source.port
         );
-        return config.adopt_source(None);
+        config.adopt_source(None);
+        return Ok(());
     }
-    // A full disk must not prevent the start.
-    if recorded != Some(b"")
-        && let Err(why) = write(&path, "")
-    {
-        tracing::warn!("{} was not written, so only REPLICAOF NO ONE ends replication: {why}", path.display());
+    let following = format!("{address}{FOLLOWING}");
+    if recorded != Some(following.as_bytes()) {
+        storage::replace_file(&path, following.as_bytes())?;
     }
+    let file = File::options().write(true).open(&path).with_context(|| path.display().to_string())?;
     let promoted = Once::new();
     let record_promotion = move || {
-        if let Err(why) = write(&path, &address) {
+        if let Err(why) = file.set_len(address.len() as u64).and_then(|()| file.sync_all()) {
             tracing::error!("{}: {why}. Remove replicaof, or the next start erases all new writes", path.display());
         }
     };
@@ -71,11 +67,5 @@ fn apply_directive(config: &Config, source: &Member, path: PathBuf, recorded: Op
             promoted.call_once(&record_promotion);
         }
     });
-}
-
-fn write(path: &Path, text: &str) -> io::Result<()> {
-    let mut file = File::create(path)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    File::open(path.parent().expect("the file lies in dir"))?.sync_all()
+    Ok(())
 }

@@ -1,8 +1,6 @@
 //! The file `discarded-at` holds the time at which this server has discarded its own data to join another server. Its
 //! log then reaches back to times at which its clients saw other data, so a backup must know that time.
 
-use std::fs::{self, File};
-use std::io::{ErrorKind, Write as _};
 use std::path::Path;
 
 use anyhow::Context as _;
@@ -19,23 +17,14 @@ pub(crate) async fn at_stop(dir: &str, node: &Node) -> anyhow::Result<()> {
     if node.pending_restart() != Some(Restart::Joined) || !node.has_written().await {
         return Ok(());
     }
-    let path = Path::new(dir).join(FILE);
-    let unfinished = path.with_extension("tmp");
-    let write = |mut file: File| {
-        writeln!(file, "{}", format_timestamp(SystemClock.wall_ms()))?;
-        file.sync_all()?;
-        fs::rename(&unfinished, &path)?;
-        File::open(dir)?.sync_all()
-    };
-    File::create(&unfinished).and_then(write).with_context(|| path.display().to_string())
+    let line = format_timestamp(SystemClock.wall_ms()) + "\n";
+    Ok(storage::replace_file(&Path::new(dir).join(FILE), line.as_bytes())?)
 }
 
 /// Reads the time in ms since 1970; `None` if the server has never discarded data.
 pub(crate) fn read(dir: &str) -> anyhow::Result<Option<u64>> {
     let path = Path::new(dir).join(FILE);
-    let text = match fs::read_to_string(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        read => read.with_context(|| path.display().to_string())?,
-    };
+    let Some(bytes) = storage::read_if_present(&path)? else { return Ok(None) };
+    let text = String::from_utf8_lossy(&bytes);
     parse_timestamp(text.trim()).map(Some).with_context(|| format!("{} holds no time: delete it", path.display()))
 }

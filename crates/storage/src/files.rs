@@ -14,7 +14,10 @@ use crate::Error;
 
 /// Replaces the content of `path`. Writes a temporary file, syncs and renames it, and syncs the directory, so that a
 /// crash leaves either the old content or the new one.
-pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), Error> {
+///
+/// # Errors
+/// If one of these steps fails.
+pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     let aside = path.with_extension("tmp");
     let write = || {
         let mut file = File::create(&aside)?;
@@ -34,7 +37,10 @@ pub(crate) fn repair(path: &Path, bytes: &[u8]) -> Result<(), Error> {
 }
 
 /// Reads a whole file; `None` if it does not exist.
-pub(crate) fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>, Error> {
+///
+/// # Errors
+/// If it cannot be read.
+pub fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>, Error> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -171,6 +171,7 @@ mod watchdog;
 mod writer;
 
 pub use error::Error;
+pub use files::{read_if_present, replace as replace_file};
 pub use foreign::{is_data_directory, is_reserved_name};
 pub use identity::{Identity, RECORD_BYTES_MAX};
 pub use notes::Notes;
