@@ -9,5 +9,6 @@ mod info;
 mod limits;
 mod memory;
 pub(crate) mod metrics;
+mod misplaced_data;
 mod slow_commands;
 mod startup;

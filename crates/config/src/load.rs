@@ -74,6 +74,8 @@ pub struct Loaded {
     /// Whether a file or a flag sets `appendonly`. If so, its value decides whether Redis's append-only file or its RDB
     /// file is loaded.
     pub sets_appendonly: bool,
+    /// Whether a file or a flag sets `dir`. If not, the files of Redis may be in the working directory.
+    pub sets_dir: bool,
     /// Warnings for the log that the operator should read once.
     pub notes: Vec<String>,
     /// The notice to log if `appendfsync` is ignored. It is not a warning, because Redis's stock configuration files
@@ -430,6 +432,7 @@ impl<'a> Loader<'a> {
         let sets_durability = self.decide_durability();
         let durability_notice = (self.settings.shard.appendfsync != asked).then_some(APPENDFSYNC_IGNORED);
         let sets_appendonly = self.given.contains_key("appendonly");
+        let sets_dir = self.given.contains_key("dir");
         self.check_proxy_only()?;
         if let Err((name, reason)) = self.settings.check() {
             let default = || (Origin::Defaults, name.to_owned());
@@ -445,7 +448,15 @@ impl<'a> Loader<'a> {
         notes.extend(without_effect.map(|param| format!("{} {}", param.name, param.no_effect)));
         notes.extend(self.settings.notes());
         notes.append(&mut self.notes);
-        Ok(Loaded { settings: self.settings, file, sets_durability, sets_appendonly, notes, durability_notice })
+        Ok(Loaded {
+            settings: self.settings,
+            file,
+            sets_durability,
+            sets_appendonly,
+            sets_dir,
+            notes,
+            durability_notice,
+        })
     }
 
     /// For a proxy-only node: refuses `user` lines, and other values than the default for directives that do not apply.

@@ -25,9 +25,16 @@ const ENTRY_BYTES: usize = 2 << 20;
 /// How often the progress of loading is logged.
 const LOG_EVERY_NS: u64 = 10_000_000_000;
 
+/// Which of the directives that choose the files the operator has set.
+#[derive(Clone, Copy)]
+pub(crate) struct GivenDirectives {
+    pub(crate) appendonly: bool,
+    pub(crate) dir: bool,
+}
+
 /// Loads the Redis data files in `dir` if this node is standalone and has no data of its own, and then admits clients.
 /// An error says what is wrong with the files; then nothing was loaded, and the next start tries again.
-pub(crate) async fn load(node: &Node, settings: &Settings, sets_appendonly: bool) -> anyhow::Result<()> {
+pub(crate) async fn load(node: &Node, settings: &Settings, given: GivenDirectives) -> anyhow::Result<()> {
     let is_unfinished = node.has_incomplete_data();
     let obstacle = match () {
         () if node.follows() => Some("this server replicates from another one"),
@@ -40,7 +47,11 @@ pub(crate) async fn load(node: &Node, settings: &Settings, sets_appendonly: bool
         node.finish_loading(0, 0);
         return Ok(());
     }
-    let found = choose(settings, sets_appendonly)?;
+    let mut found = choose(&names(settings), settings, given)?;
+    if found.is_none() && !given.dir {
+        // Without `dir`, Redis has its files in the working directory.
+        found = choose(&names_in_working_directory(settings), settings, given)?;
+    }
     if found.is_none() {
         warn_of_working_directory(settings);
     }
@@ -68,6 +79,11 @@ pub(crate) async fn load(node: &Node, settings: &Settings, sets_appendonly: bool
         tracing::warn!("there is no save line, so only SAVE and BGSAVE write {}", settings.files.dump);
     }
     Ok(())
+}
+
+/// Whether `dir` has files to load.
+pub(crate) fn are_present(settings: &Settings) -> bool {
+    present(&names(settings)).next().is_some()
 }
 
 /// The RDB file and the append-only file, as far as they are there and can be read.
@@ -103,7 +119,7 @@ fn warn_of_working_directory(settings: &Settings) {
             settings.dir
         );
     }
-    for FileSet { name, .. } in present(&FileNames { directory: PathBuf::from("."), ..names(settings) }) {
+    for FileSet { name, .. } in present(&names_in_working_directory(settings)) {
         tracing::warn!(
             "{} was NOT loaded, because dir is {}: to load it, start with --dir .",
             name.display(),
@@ -114,13 +130,12 @@ fn warn_of_working_directory(settings: &Settings) {
 
 /// Chooses the files to load. As in Redis, that is the append-only file with `appendonly yes`, and otherwise the RDB
 /// file.
-fn choose(settings: &Settings, sets_appendonly: bool) -> anyhow::Result<Option<FileSet>> {
-    let names = names(settings);
-    let (dump, log) = (import::find_dump(&names), import::find_log(&names));
+fn choose(names: &FileNames, settings: &Settings, given: GivenDirectives) -> anyhow::Result<Option<FileSet>> {
+    let (dump, log) = (import::find_dump(names), import::find_log(names));
     // A file that would not be chosen anyway may be unreadable.
     Ok(match (dump, log) {
-        (Ok(Some(dump)), _) if sets_appendonly && !settings.appendonly => Some(dump),
-        (_, Ok(Some(log))) if sets_appendonly && settings.appendonly => Some(log),
+        (Ok(Some(dump)), _) if given.appendonly && !settings.appendonly => Some(dump),
+        (_, Ok(Some(log))) if given.appendonly && settings.appendonly => Some(log),
         (dump, log) => match (dump?, log?) {
             (Some(dump), Some(log)) => bail!(
                 "both {} and {} are there, and may differ: start with --appendonly yes to load the latter, which is an append-only file, \
@@ -140,6 +155,10 @@ fn names(settings: &Settings) -> FileNames {
         log_directory: settings.files.log_directory.clone(),
         log: settings.files.log.clone(),
     }
+}
+
+fn names_in_working_directory(settings: &Settings) -> FileNames {
+    FileNames { directory: PathBuf::from("."), ..names(settings) }
 }
 
 fn options(settings: &Settings) -> SourceOptions {

@@ -10,6 +10,7 @@
 //! - `crash_marker` remembers the item of the log in which the process has died.
 //! - `data_files` loads RDB and AOF files from the data directory, and writes RDB files.
 //! - `initial_members` finds this node in `initial-members`.
+//! - `misplaced_data` refuses to start empty beside the server's data.
 //! - `sole_voter` lets the server continue without the other servers of its shard.
 //! - `admin_service` serves the ports of the admin API, and runs its jobs as child processes.
 //! - `sentinel_mode` serves `sentinel-port`, and runs the processes that are started with `--sentinel`.
@@ -30,6 +31,7 @@ mod crash_marker;
 mod data_files;
 mod discarded_data;
 mod initial_members;
+mod misplaced_data;
 mod net;
 mod no_disk;
 mod outdated_directory;

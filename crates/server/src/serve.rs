@@ -13,9 +13,10 @@ use storage::Store;
 use crate::admin_service::ports::OperatorPorts;
 use crate::audit::AuditLog;
 use crate::configured_modules::ConfiguredModules;
-use crate::data_files;
+use crate::data_files::{self, GivenDirectives};
 use crate::discarded_data;
 use crate::initial_members;
+use crate::misplaced_data;
 use crate::net::acceptor::{Acceptor, Ports};
 use crate::net::stream::Socket;
 use crate::net::{listen, unix_socket};
@@ -49,12 +50,15 @@ struct StartupMessages {
 
 /// Runs the server until it is asked to stop. An error is one line for the operator.
 pub(crate) fn serve(loaded: Loaded, store_options: StoreOptions) -> anyhow::Result<()> {
-    let Loaded { mut settings, file, sets_durability, sets_appendonly, mut notes, durability_notice } = loaded;
+    let Loaded { mut settings, file, sets_durability, sets_appendonly, sets_dir, mut notes, durability_notice } =
+        loaded;
+    let given = GivenDirectives { appendonly: sets_appendonly, dir: sets_dir };
     // Remember the binary's path BEFORE an upgrade can replace the file.
     restart::installed();
+    let file = file.map(std::path::absolute).transpose().context("resolving the path of the configuration file")?;
+    misplaced_data::refuse(&settings, file.as_deref())?;
     files::make_absolute(&mut settings)?;
     notes.extend(file_limit::fit_clients(&mut settings)?);
-    let file = file.map(std::path::absolute).transpose().context("resolving the path of the configuration file")?;
     let config = Config::new(settings, file, sets_durability);
     let changes = restart::inherited_changes();
     if !changes.is_empty() {
@@ -62,7 +66,7 @@ pub(crate) fn serve(loaded: Loaded, store_options: StoreOptions) -> anyhow::Resu
     }
     let log = Log::start(&config)?;
     let notes = StartupMessages { warnings: notes, notice: durability_notice };
-    let done = match run(&config, log, &notes, sets_appendonly, store_options) {
+    let done = match run(&config, log, &notes, given, store_options) {
         Ok(Next::Exit) => Ok(()),
         Ok(Next::Restart) => Err(restart::start(&[])),
         Ok(Next::RestartWithChanges) => Err(restart::start(&config.run_time_changes())),
@@ -91,7 +95,7 @@ fn run(
     config: &Config,
     log: Log,
     notes: &StartupMessages,
-    sets_appendonly: bool,
+    given: GivenDirectives,
     store_options: StoreOptions,
 ) -> anyhow::Result<Next> {
     let settings = config.current();
@@ -137,7 +141,7 @@ fn run(
             () = accept(&mut acceptor, &tls, &admission) => pending().await,
             () = tls.maintain() => pending().await,
             () = systemd::report_status(settings.supervised, || node.check_ready().err().map(|why| why.message().to_owned())) => pending().await,
-            why = load_and_announce_ready(&node, config, modules, sets_appendonly, left_at) => ("files cannot be loaded", Some(why)),
+            why = load_and_announce_ready(&node, config, modules, given, left_at) => ("files cannot be loaded", Some(why)),
         };
         drop(acceptor);
         sole_voter::at_stop(&settings, node.pending_restart())?;
@@ -221,7 +225,7 @@ async fn load_and_announce_ready(
     node: &Node,
     config: &Config,
     mut modules: ConfiguredModules,
-    sets_appendonly: bool,
+    given: GivenDirectives,
     left_at: Option<String>,
 ) -> anyhow::Error {
     if !node.becomes_ready().await {
@@ -236,7 +240,7 @@ async fn load_and_announce_ready(
         if let Err(why) = crate::configured_source::at_start(node, config).await {
             return why;
         }
-        if let Err(why) = data_files::load(node, &config.current(), sets_appendonly).await {
+        if let Err(why) = data_files::load(node, &config.current(), given).await {
             return why;
         }
         node.resume_following(left_at).await;

@@ -175,7 +175,7 @@ pub use files::{read_if_present, replace as replace_file};
 pub use foreign::{is_data_directory, is_reserved_name};
 pub use identity::{Identity, RECORD_BYTES_MAX};
 pub use notes::Notes;
-pub use opening::open;
+pub use opening::{is_in_use, open};
 pub use priority::lower_thread_priority;
 pub use reserve::FreeSpace;
 pub use snapshot::{Reader as SnapshotReader, Writer as SnapshotWriter};

@@ -90,6 +90,11 @@ fn open_parts(options: &Options, is_copy: bool) -> Result<(Identity, DirectoryCo
     Ok((identity, DirectoryComponents { groups, disk, marks, snapshots }, is_new))
 }
 
+/// Whether a running process has this data directory open.
+pub fn is_in_use(dir: &Path) -> bool {
+    matches!(DirectoryLock::take(dir), Err(Error::Locked { .. }))
+}
+
 /// Keeps other processes out of a data directory until it is dropped.
 pub(crate) struct DirectoryLock(File);
 
