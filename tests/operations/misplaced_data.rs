@@ -4,6 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use rustix::process::Signal;
+
 use crate::harness::server::{CAIRN, Process, answers, free_port};
 use crate::harness::{Client, Directory, Value, wait_for};
 
@@ -73,4 +75,22 @@ fn a_first_start_without_dir_loads_the_dump_of_the_working_directory() {
     for count in [2, 3] {
         assert_eq!(run(folder, &[], &["INCR a"]), Ok(Value::Integer(count)));
     }
+}
+
+#[test]
+fn a_lone_server_saves_its_keys_when_it_stops_without_its_files() {
+    let directory = Directory::new();
+    let (mut client, mut process) = start(directory.path(), &[]).expect("it starts");
+    assert_eq!(client.run("INCR a"), Value::Integer(1));
+    wait_for("the removal", || fs::remove_dir_all(directory.join("data")).ok());
+    process.signal(Signal::TERM);
+    let increment = || client.try_call(&[b"INCR", b"a"]).ok().filter(|reply| !reply.is_error(""));
+    let acknowledged = 1 + std::iter::from_fn(increment).count();
+    assert!(process.end().success());
+    let said = process.output();
+    let rescued = advised(&said, "saved in ").split(": to serve").next().expect("a path");
+    let new = Directory::new();
+    fs::rename(rescued, new.join("dump.rdb")).expect("it is the test's");
+    let saved = run(new.path(), &["--dir", "."], &["GET a"]).expect("it starts").text();
+    assert!(saved.parse::<usize>().is_ok_and(|saved| saved >= acknowledged), "{saved} of {acknowledged}");
 }

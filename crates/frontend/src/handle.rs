@@ -448,6 +448,14 @@ impl Frontend {
         }
     }
 
+    /// Writes the data of the home shard as an RDB file that `create` opens.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub async fn save_copy(&self, name: String, create: Arc<CreateFile>) -> io::Result<()> {
+        self.service.save_copy(&self.service.control.home(), name, create).await
+    }
+
     /// Waits until a client sends SHUTDOWN.
     pub async fn asked_to_stop(&self) {
         self.service.shutdown.requested().await;

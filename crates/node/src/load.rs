@@ -1,12 +1,19 @@
-//! The node's interface for loading data at its first start.
+//! The node's interface for loading data at its first start, and for saving it at a stop.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use frontend::{ErrorLine, Loader, Loading};
+use platform::CreateFile;
 use shard::{ImportStopped, Module, ModuleTable};
 
 use crate::node::Node;
+
+/// How long the last save waits for the writes in flight, and how often it looks.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+const DRAIN_POLL_EVERY: Duration = Duration::from_millis(2);
 
 impl Node {
     /// The loading state that clients see while data is loaded.
@@ -90,6 +97,28 @@ impl Node {
     /// The id of the node's cluster, once it is known. It changes when the node joins another cluster.
     pub fn cluster_id(&self) -> Option<u128> {
         Some(self.control.cluster()?.topology()?.cluster().0)
+    }
+
+    /// Whether the home shard has data, and no other voter.
+    pub fn has_only_copy(&self) -> bool {
+        self.has_data() && self.control.home().leads() && self.control.home().status().voters.len() == 1
+    }
+
+    /// Refuses further writes, and saves all acknowledged ones as an RDB file that `create` opens.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub async fn close_and_save(&self, name: String, create: Arc<CreateFile>) -> io::Result<()> {
+        let shard = &self.control.home().shard;
+        shard.close_with_node();
+        let drain = async {
+            while !shard.is_idle() {
+                tokio::time::sleep(DRAIN_POLL_EVERY).await;
+            }
+        };
+        // A script that never ends must not cost the file.
+        drop(tokio::time::timeout(DRAIN_TIMEOUT, drain).await);
+        self.frontend.save_copy(name, create).await
     }
 
     /// Writes the RDB file before the node stops, if `save` is set and the file lacks some changes.

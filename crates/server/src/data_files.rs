@@ -2,6 +2,7 @@
 //! that a start does not load.
 
 mod known;
+mod rescue;
 mod writing;
 
 use std::path::{Path, PathBuf};
@@ -18,6 +19,7 @@ use wasm_modules::Module;
 use crate::process::clock::SystemClock;
 use crate::process::files::absolute;
 use known::KnownFiles;
+pub(crate) use rescue::maybe_rescue;
 pub(crate) use writing::creator;
 
 /// How many bytes of loaded commands go into one Raft log entry.

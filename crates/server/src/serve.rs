@@ -150,12 +150,7 @@ fn run(
         systemd::tell(settings.supervised, if node.pending_restart().is_some() { "RELOADING=1" } else { "STOPPING=1" });
         tokio::select! {
             biased;
-            () = async {
-                if reason != "SHUTDOWN" {
-                    node.save_at_stop().await;
-                }
-                node.stop().await;
-            } => (),
+            stopped = stop_node(&node, store.as_ref(), &settings.dir, reason != "SHUTDOWN") => stopped?,
             signal = signals.stop() => bail!("{signal} again: stopping at once"),
         }
         store.iter().for_each(Store::close);
@@ -168,6 +163,16 @@ fn run(
         };
         failure.map_or(Ok(next), Err)
     })
+}
+
+/// Stops the node in order. `saves` is false after SHUTDOWN, which has decided about the RDB file itself.
+async fn stop_node(node: &Node, store: Option<&Store>, dir: &str, saves: bool) -> anyhow::Result<()> {
+    let rescued = data_files::maybe_rescue(node, store, dir).await;
+    if saves {
+        node.save_at_stop().await;
+    }
+    node.stop().await;
+    rescued
 }
 
 /// Ends the process without an orderly stop, which would transfer the leadership of a replica that must not serve.

@@ -86,7 +86,8 @@ impl CopiedDirectory {
         // other copied files. So compare sled with the journal even then.
         if !was_stopped || !disk::is_in_sync(&raft, &journal, options)? {
             tracing::warn!(
-                "{} was copied while it was in use, or not shut down cleanly: examining it",
+                "{} was copied while it was in use, or not shut down cleanly: examining it. It lacks any writes that the \
+                 original has taken since",
                 options.dir.display()
             );
             rewrite_sled_file(&raft, options)?;

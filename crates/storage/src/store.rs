@@ -164,6 +164,11 @@ impl Store {
         spawn("watchdog", watch).map(drop)
     }
 
+    /// Looks for a file that the next start would miss. `None` before [`Self::start_watchdog`].
+    pub fn moved_file(&self) -> Option<PathBuf> {
+        self.0.shared.watchdog.get()?.moved_file()
+    }
+
     /// Waits until a write or a sync has failed, and returns a text that tells the operator what to do. After a failure
     /// nothing is written, and every change fails with an error.
     pub async fn failure(&self) -> String {

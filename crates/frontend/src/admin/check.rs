@@ -134,7 +134,7 @@ pub(super) async fn give_up_copies(node: &Service) -> CallResult<Vec<String>> {
         let Some(group) = replica.group() else { continue };
         let name = format!("differs-{}-{}.rdb", short_id(&group.id().to_string()), node.clock.wall_ms() / 1000);
         let failed = |why: std::io::Error| ErrorLine::err(format!("{name} was not written, so the copy stays: {why}"));
-        node.save_copy(replica, name.clone()).await.map_err(failed)?;
+        node.save_copy(replica, name.clone(), node.persistence.saving.create.clone()).await.map_err(failed)?;
         group.quarantine().await.map_err(|why| ErrorLine::err(why.to_string()))?;
         files.push(name);
     }

@@ -83,13 +83,18 @@ impl Service {
     }
 
     /// Writes the data of any replica as an RDB file with this name. It does not count as a save.
-    pub(crate) async fn save_copy(&self, replica: &shard::Replica, name: String) -> io::Result<()> {
+    pub(crate) async fn save_copy(
+        &self,
+        replica: &shard::Replica,
+        name: String,
+        create: Arc<CreateFile>,
+    ) -> io::Result<()> {
         let contents = {
             let data = replica.shard.read_data().await;
             FileContents::of(&data.keyspace, &data.scripts.functions.payload)
         };
         let (settings, saving) = (self.config.current(), &self.persistence.saving);
-        let (options, create) = (self.file_options(&settings), Arc::clone(&saving.create));
+        let options = self.file_options(&settings);
         let target = saving.stream_target(name.clone(), settings.files.has_redis_field_ttls);
         let free_bytes_min = replica.shard.next_snapshots_bytes();
         let (done, written) = oneshot::channel();

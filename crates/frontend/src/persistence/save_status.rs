@@ -15,7 +15,7 @@ const IN_PROGRESS: &str = "Background save already in progress";
 
 /// The status of RDB saves, with the file creator and the thread spawner that a save needs.
 pub(crate) struct SaveState {
-    pub(super) create: Arc<CreateFile>,
+    pub(crate) create: Arc<CreateFile>,
     pub(crate) threads: Spawner,
     state: Arc<Mutex<SaveStatus>>,
     /// Notified when `save` changes.

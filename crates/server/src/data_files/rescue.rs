@@ -1,0 +1,78 @@
+//! Saves the keys of a lone server that stops after its files were moved or deleted.
+//!
+//! `mv` to another disk copies the files and then deletes them. The writes in between are only in memory.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::bail;
+use node::{NewFile, Node};
+use raft::Clock as _;
+use storage::Store;
+
+use crate::process::clock::SystemClock;
+
+/// Writes an RDB file into `dir`, or else into the folder above, or else into the working directory. Does nothing if
+/// the files are in place, or if another voter has the data.
+pub(crate) async fn maybe_rescue(node: &Node, store: Option<&Store>, dir: &str) -> anyhow::Result<()> {
+    let Some(lost) = store.filter(|_| node.has_only_copy()).and_then(Store::moved_file) else { return Ok(()) };
+    let lost = lost.display();
+    let name = format!("rescued-{}.rdb", SystemClock.wall_ms());
+    let folders = Path::new(dir).ancestors().take(2).map(Path::to_path_buf).chain(std::env::current_dir());
+    for folder in folders.filter(|folder| folder.is_dir()) {
+        let path = folder.join(&name).display().to_string();
+        match node.close_and_save(path.clone(), Arc::new(RescueFile::create)).await {
+            Ok(()) => {
+                tracing::error!(
+                    "{lost} was moved, replaced or deleted, and a copy of it may lack the last writes. All keys are \
+                     saved in {path}: to serve them, start on an empty dir that has this file as dump.rdb"
+                );
+                return Ok(());
+            }
+            Err(why) => tracing::warn!("{path} was not written: {why}"),
+        }
+    }
+    bail!("{lost} was moved, replaced or deleted, and the keys could not be saved: a copy may LACK the last writes")
+}
+
+/// A file that has a temporary name until it is complete.
+struct RescueFile {
+    file: File,
+    unfinished: PathBuf,
+}
+
+impl RescueFile {
+    fn create(path: &str) -> io::Result<Box<dyn NewFile>> {
+        let unfinished = Path::new(path).with_added_extension("tmp");
+        let file = File::options().write(true).create_new(true).mode(0o600).open(&unfinished)?;
+        Ok(Box::new(Self { file, unfinished }))
+    }
+}
+
+impl Write for RescueFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+impl NewFile for RescueFile {
+    fn keep(self: Box<Self>, _free_bytes_min: u64) -> io::Result<()> {
+        self.file.sync_all()?;
+        fs::rename(&self.unfinished, self.unfinished.with_extension(""))?;
+        File::open(self.unfinished.parent().expect("the file lies in a folder"))?.sync_all()
+    }
+}
+
+impl Drop for RescueFile {
+    fn drop(&mut self) {
+        // This fails for a file that was kept.
+        drop(fs::remove_file(&self.unfinished));
+    }
+}
