@@ -1,6 +1,7 @@
 //! What an operator works with: the tutorial, configuration, start-up, limits, INFO, metrics and `cairn-admin`.
 
 pub(crate) mod admin_cli;
+mod blocked_log;
 mod config_files;
 mod every_write;
 mod first_steps;

@@ -13,6 +13,9 @@ use tokio::task::JoinHandle;
 
 use crate::threads::{NodeThread, ThreadMain, Threads};
 
+/// The name of the thread that runs Raft on a machine.
+pub const RAFT_THREAD: &str = "raft";
+
 /// Starts a task on the current thread.
 pub fn spawn(task: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
     spawn_boxed(Box::pin(task))
@@ -130,7 +133,7 @@ impl Threads for OsThreads {
     fn start(&self, thread: NodeThread, main: ThreadMain) -> io::Result<()> {
         let name = match thread {
             NodeThread::Io(number) => format!("io-{number}"),
-            NodeThread::Raft => "raft".to_owned(),
+            NodeThread::Raft => RAFT_THREAD.to_owned(),
             NodeThread::Apply(number) => format!("apply-{number}"),
             NodeThread::Reclaim => "reclaim".to_owned(),
             NodeThread::Script(number) => format!("script-{number}"),

@@ -7,6 +7,7 @@ pub(crate) mod clock_fault;
 pub(crate) mod environment;
 pub(crate) mod file_limit;
 pub(crate) mod files;
+mod log_queue;
 pub(crate) mod logging;
 pub(crate) mod memory_limit;
 pub(crate) mod restart;

@@ -29,7 +29,6 @@ use raft::Clock as _;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
-use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::fmt::{FmtContext, Layer};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
@@ -37,6 +36,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Registry, reload};
 
 use crate::process::clock::SystemClock;
+use crate::process::log_queue::LogQueue;
 
 /// The crates to which `loglevel` applies.
 const OWN: &[&str] = &[
@@ -69,10 +69,11 @@ impl Log {
         let settings = config.current();
         let file = if settings.logfile.is_empty() { None } else { Some(LogFile::open(Path::new(&settings.logfile))?) };
         let file = file.map(Arc::new);
-        let writer = match file.clone() {
-            None => BoxMakeWriter::new(io::stdout),
-            Some(file) => BoxMakeWriter::new(move || LogWriter(Arc::clone(&file))),
+        let output: Box<dyn io::Write + Send> = match file.clone() {
+            None => Box::new(io::stdout()),
+            Some(file) => Box::new(LogWriter(file)),
         };
+        let writer = LogQueue::start(output).context(super::thread_limit::TOO_LOW)?;
         let (level, handle) = reload::Layer::new(filter(settings.loglevel));
         let lines = Layer::new().with_ansi(false).with_writer(writer).event_format(Line { pid: std::process::id() });
         Registry::default().with(level).with(lines).try_init().context("starting the log")?;

@@ -9,6 +9,9 @@ use anyhow::Context as _;
 const THREADS_MIN: usize = 10;
 const STACK_BYTES: usize = 64 << 10;
 
+/// Why a thread could not be started.
+pub(super) const TOO_LOW: &str = "the limit of threads is too low: raise it (ulimit -u, or pids.max of the cgroup)";
+
 /// Fails unless the process can start some more threads.
 #[expect(clippy::disallowed_methods, reason = "the limit belongs to the process, and the node has not started yet")]
 pub(crate) fn check() -> anyhow::Result<()> {
@@ -20,5 +23,5 @@ pub(crate) fn check() -> anyhow::Result<()> {
         drop(closed);
         started.into_iter().try_for_each(|thread| thread.map(|thread| drop(thread.join())))
     })
-    .context("the limit of threads is too low: raise it (ulimit -u, or pids.max of the cgroup)")
+    .context(TOO_LOW)
 }
