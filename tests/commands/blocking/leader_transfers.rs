@@ -52,7 +52,8 @@ fn redis_cli(port: u16) -> Child {
 #[test]
 #[ignore = "needs redis-cli"]
 fn who_waits_is_sent_to_the_next_master() {
-    let mut nodes = Nodes::create(6, 1);
+    // The test expects certain masters, so a machine that stalls for a second must cause no election.
+    let mut nodes = Nodes::create_with(6, 1, &["election-timeout-ms 750 1500"]);
     let old = nodes.master_of(0, "queue");
     let new = nodes.replica_of(old);
     let [old_port, new_port] = [old, new].map(|at| nodes.list[at].port);
