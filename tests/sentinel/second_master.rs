@@ -99,3 +99,11 @@ fn a_server_that_returns_empty_without_its_initial_members_is_superseded() {
     let empty = Server::launch(CAIRN, trio.nodes[master].port, Directory::new(), Vec::new());
     await_reply(empty.port, "GET key", "MASTERDOWN");
 }
+
+#[test]
+fn a_server_that_starts_empty_holds_writes_while_its_replicas_may_still_find_it() {
+    let started = std::time::Instant::now();
+    let server = Server::start(&["--masterauth", "shared"]);
+    assert_eq!(server.client().run("SET key 1"), Value::ok());
+    assert!(started.elapsed().as_secs() >= 1);
+}

@@ -116,7 +116,8 @@ impl Session {
     ) -> Self {
         let version = node.config.users_version();
         let began_before_loaded = !node.control.is_loaded();
-        let began_before_serving = began_before_loaded || node.persistence.loading.is_on();
+        let began_before_serving =
+            began_before_loaded || node.persistence.loading.is_on() || node.control.may_have_lost_directory();
         let login = Login::new(&node.config.users(), version, began_before_loaded);
         let seed = node.control.random.next_u64();
         let proxy = ProxyState::new(&node, &client);

@@ -21,6 +21,8 @@ use crate::sole_voter;
 
 /// For this long after its bootstrap, a server yields to a replica.
 const NEW_FOR_NS: u64 = 30_000_000_000;
+/// How long the other servers take to reach one that has returned empty.
+const FOUND_WITHIN_NS: u64 = 1_000_000_000;
 /// How often a recovered server looks for other survivors.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
@@ -28,6 +30,16 @@ impl ControlPlane {
     /// The server that has superseded this one, if any. A superseded server serves no data.
     pub fn superseded_by(&self) -> Option<Rival> {
         self.single_shard.conflicts.superseding()
+    }
+
+    /// Whether this server has just started empty, and may be a master whose replicas have not reached it yet. Replicas
+    /// on other machines need a secret or TLS, so a server with neither serves at once.
+    pub fn may_have_lost_directory(&self) -> bool {
+        let is_recent = |at_ns: &u64| self.clock.monotonic_ns().saturating_sub(*at_ns) < FOUND_WITHIN_NS;
+        self.single_shard.bootstrapped_ns.get().is_some_and(is_recent) && {
+            let settings = self.config.current();
+            !settings.peer_secret().is_empty() || settings.encrypts_peers()
+        }
     }
 
     /// The server with other data, if this server has just heard of one.

@@ -34,3 +34,8 @@ pub(super) fn runs_at_once(spec: &Spec) -> bool {
     use SessionCommand::{Discard, Exec, Quit, Reset};
     matches!(&spec.handler, Handler::Session(Exec | Discard | Quit | Reset))
 }
+
+/// Whether the command may read or write the data.
+pub(crate) fn is_on_data(spec: &Spec) -> bool {
+    spec.has_keys() || spec.uses_data() || spec.may_write_by_script()
+}

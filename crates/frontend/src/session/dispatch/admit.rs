@@ -11,7 +11,7 @@ use crate::routing::fan_out::is_about_all_keys;
 use crate::service::Service;
 use crate::session::auth::login::Login;
 use crate::session::auth::permissions::may_join_shard;
-use crate::session::command_kind::is_debug;
+use crate::session::command_kind::{is_debug, is_on_data};
 use crate::session::proxy::backend::NOT_HERE;
 use crate::session::proxy_only;
 use crate::session::pubsub::subscriber_refusal;
@@ -97,11 +97,10 @@ impl Session {
     /// operator can still save it.
     #[cold]
     fn check_superseded(&self, spec: &Spec, rival: control::Rival) -> Result<(), Rejection> {
-        let is_on_data = spec.has_keys() || spec.uses_data() || spec.may_write_by_script();
         let is_available = spec.flags.contains(Flags::LOADING)
             || matches!(spec.handler, Handler::Node(commands::NodeCommand::ReplicaOf))
             || self.node.is_serving_from(&self.replica);
-        if is_available && !is_on_data { Ok(()) } else { Err(Rejection::Superseded(Box::new(rival))) }
+        if is_available && !is_on_data(spec) { Ok(()) } else { Err(Rejection::Superseded(Box::new(rival))) }
     }
 
     /// While the data is not loaded: rejects a command, or redirects it if its slot has another master.

@@ -3,6 +3,8 @@
 //! After a restart, clients still believe that the node is the master of its slots, and most clients report `-LOADING`
 //! as a failure. So the node holds their commands until it knows the cluster, and then redirects them to the master.
 //! The commands of a proxy client wait too, with or without a cluster, and are then forwarded.
+//!
+//! A server that may have lost its directory holds the commands on data until its replicas could have superseded it.
 
 use std::time::Duration;
 
@@ -12,6 +14,7 @@ use resp::Arguments;
 
 use crate::client::registry::Client;
 use crate::service::Service;
+use crate::session::command_kind::is_on_data;
 use crate::session::proxy::ProxyState;
 use crate::session::routing::Routing;
 
@@ -28,6 +31,9 @@ pub(crate) fn waits_for_start(
     arguments: Arguments<'_>,
 ) -> bool {
     let control = &node.control;
+    if is_on_data(spec) && control.may_have_lost_directory() {
+        return true;
+    }
     if proxy.is_proxy_client() {
         let is_loading = !control.is_loaded() || node.persistence.loading.is_on();
         return is_loading && (spec.has_keys() || spec.uses_data()) && is_within_proxy_timeout(node, routing);
