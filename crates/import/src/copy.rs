@@ -12,6 +12,7 @@ mod checks;
 mod gaps;
 mod keys;
 mod origin;
+mod replica_lag;
 mod streamed;
 
 use std::time::Duration;
@@ -195,6 +196,10 @@ impl LiveCopy<'_> {
 
     /// Compares the target with the idle source.
     fn compare(&mut self) -> Result<Comparison, String> {
+        let mut tend = |origin: &mut Origin<'_>| self.streams.iter_mut().for_each(|streams| streams.tend(origin));
+        if replica_lag::catch_up(&mut self.origin, self.environment, &mut tend)? && !self.round()? {
+            return Ok(Comparison::SourceChanged);
+        }
         // Without replication streams, this scan is unnecessary: the last round was a SCAN pass that found no
         // difference.
         if let Some(streams) = &mut self.streams
@@ -287,7 +292,6 @@ impl LiveCopy<'_> {
                 .into_iter()
                 .chain(self.keys.uncompared.clone())
                 .chain(self.surplus_users.clone())
-                .chain(self.origin.replica_warning())
                 .collect(),
             databases,
         }

@@ -23,8 +23,6 @@ pub(super) struct Origin<'a> {
     run_ids: Vec<Option<String>>,
     /// Whether the source supports PEXPIRETIME, which came with Redis 7. PTTL gives the expiry time only approximately.
     pub(super) has_exact_expiry: bool,
-    /// Whether the source was a replica at the last [`Self::check_whole`].
-    is_replica: bool,
 }
 
 /// A key's serialized value and expiry time, as read from the source.
@@ -44,7 +42,7 @@ impl<'o> Origin<'o> {
         let layout = endpoint.layout()?;
         let open = |address: &String| connect(endpoint, address, layout.is_cluster);
         let (masters, run_ids) = layout.masters.iter().map(open).collect::<Result<_, String>>()?;
-        let mut origin = Self { endpoint, layout, masters, run_ids, has_exact_expiry: true, is_replica: false };
+        let mut origin = Self { endpoint, layout, masters, run_ids, has_exact_expiry: true };
         origin.check_whole()?;
         Ok(origin)
     }
@@ -87,7 +85,6 @@ impl<'o> Origin<'o> {
         self.revive_all()?;
         for link in &mut self.masters {
             let (info, address) = (InfoFields::ask(link, "default")?, link.address().to_owned());
-            self.is_replica = info.field("master_link_status").is_some();
             if info.field("master_link_status") == Some("down") {
                 return Err(format!(
                     "{address} is a replica without a link to its master, so its data may be old: name the master"
@@ -108,17 +105,6 @@ impl<'o> Origin<'o> {
             }
         }
         Ok(())
-    }
-
-    /// Warns if the source is a replica. A link that has stalled counts as up until `repl-timeout`.
-    pub(super) fn replica_warning(&self) -> Option<String> {
-        self.is_replica.then(|| {
-            format!(
-                "{} is a replica, and the copy lacks any writes that have not reached it yet. Before a switch-over, \
-                 import from its master",
-                self.endpoint.address
-            )
-        })
     }
 
     /// Returns the key counts of each database, summed over all masters.

@@ -1,0 +1,73 @@
+//! Waits until a source that is a replica has all writes of its master. A link that has stalled counts as up until
+//! `repl-timeout`, and the replica then looks idle.
+
+use std::time::Duration;
+
+use super::origin::Origin;
+use crate::environment::Environment;
+use crate::remote::info::InfoFields;
+use crate::remote::layout::Endpoint;
+
+const OFFSET: &str = "master_repl_offset";
+/// How long the replica may receive nothing. Redis's default `repl-timeout` is a minute.
+const TIMEOUT_MS: u64 = 70_000;
+const POLL_EVERY: Duration = Duration::from_millis(100);
+/// The longest chain of replicas that is followed up to its master.
+const CHAIN_MAX: usize = 8;
+
+/// Returns whether the source is a replica, which may have changed meanwhile. Calls `tend` while it waits.
+pub(super) fn catch_up(
+    origin: &mut Origin<'_>,
+    environment: &dyn Environment,
+    tend: &mut dyn FnMut(&mut Origin<'_>),
+) -> Result<bool, String> {
+    let info = InfoFields::ask(origin.revive(0)?, "default")?;
+    let Some((master, mut offset)) = master_address(&info).zip(info.number(OFFSET)) else { return Ok(false) };
+    let wanted = match master_offset(origin.endpoint, &info) {
+        Some(wanted) => wanted,
+        // Cairn's heartbeats move no offset, but its link is down as soon as they are missing.
+        None if info.field("raft_role").is_some_and(|role| role != "leader") => offset,
+        // The master's next PING arrives behind all its writes.
+        None => offset.saturating_add(1),
+    };
+    let source = &origin.endpoint.address;
+    if offset < wanted {
+        environment.print_status(&format!("waiting until {source} has caught up with its master {master}"));
+    }
+    let mut progress_ms = environment.now_ms();
+    while offset < wanted {
+        if environment.now_ms().saturating_sub(progress_ms) > TIMEOUT_MS {
+            return Err(format!("{source} receives nothing from {master}, so its data may be old: name the master"));
+        }
+        environment.pause(POLL_EVERY);
+        tend(origin);
+        origin.check_whole()?;
+        let next = InfoFields::ask(origin.revive(0)?, "default")?.number(OFFSET).unwrap_or(0);
+        if std::mem::replace(&mut offset, next) != next {
+            progress_ms = environment.now_ms();
+        }
+    }
+    Ok(true)
+}
+
+/// `None` if the server is no replica.
+fn master_address(info: &InfoFields) -> Option<String> {
+    Some(hostport::join(info.field("master_host")?, info.field("master_port")?.parse::<u16>().ok()?))
+}
+
+/// The offset of the master at the top of the chain; `None` if that cannot be asked.
+fn master_offset(endpoint: &Endpoint, replica: &InfoFields) -> Option<u64> {
+    let mut address = master_address(replica)?;
+    for _ in 0..CHAIN_MAX {
+        let info = InfoFields::ask(&mut endpoint.open(&address).ok()?, "default").ok()?;
+        // From this machine, the address may lead to another server.
+        if info.field("master_replid") != replica.field("master_replid") {
+            return None;
+        }
+        match master_address(&info) {
+            Some(next) => address = next,
+            None => return info.number(OFFSET),
+        }
+    }
+    None
+}
