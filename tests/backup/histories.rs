@@ -1,5 +1,6 @@
 //! Backups of a server whose data was restored, made anew or changed behind its log.
 
+mod advice;
 mod joined;
 mod promoted;
 mod retention;

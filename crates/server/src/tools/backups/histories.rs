@@ -11,6 +11,9 @@ use slot::SlotSet;
 use super::rebuild::Rebuilt;
 use super::short_id;
 
+/// The search for a time outside of all gaps ends after this many.
+const OVERLAPPING_GAPS_MAX: usize = 64;
+
 /// Reads the logs that were written, and lists their forks in the manifest. A rollback counts if an earlier backup in
 /// the same directory proves it.
 pub(super) fn record_forks(writer: &Writer, manifest: &mut Manifest) -> Result<(), backup::Error> {
@@ -53,6 +56,38 @@ impl Histories<'_> {
         };
         let mut warnings = Vec::from_iter(self.catalog.earlier_rival(self.selection.newest, to_ms).map(of_rival));
         warnings.extend(self.check_joined(to_ms)?);
+        let gaps = self.gaps(to_ms)?;
+        if let Some(gap) = gaps.first().filter(|_| !self.allows_partial) {
+            let ends = [self.certain_time(gap, |gap| gap.before_ms), self.certain_time(gap, |gap| gap.after_ms)];
+            let choices = ends.into_iter().flatten().map(|time_ms| format!("--at {}", format_timestamp(time_ms)));
+            let advice = match choices.collect::<Vec<_>>().join(" or ") {
+                choices if choices.is_empty() => "Add".to_owned(),
+                choices => format!("Restore {choices}, or add"),
+            };
+            bail!("{}. {advice} --allow-partial. Nothing was changed", gap.doubt);
+        }
+        warnings.extend(gaps.iter().map(|gap| format!("WARNING: {}", gap.doubt)));
+        Ok(warnings)
+    }
+
+    /// The nearest time at one `end` of a gap that lies in no other gap; `None` if no backup has such a time.
+    fn certain_time(&self, gap: &Gap, end: fn(&Gap) -> u64) -> Option<u64> {
+        let mut time_ms = end(gap);
+        for _ in 0..OVERLAPPING_GAPS_MAX {
+            let selection = &Selection::merged(self.catalog, Some(time_ms)).ok().filter(|_| time_ms > 0)?;
+            // The logs of another backup may be only in the store. The restore of that time then checks them.
+            let gaps = Histories { selection, ..*self }.gaps(time_ms).unwrap_or_default();
+            match gaps.first() {
+                Some(gap) => time_ms = end(gap),
+                None => return Some(time_ms),
+            }
+        }
+        None
+    }
+
+    /// The gaps of the selected shards that contain this time.
+    fn gaps(&self, to_ms: u64) -> anyhow::Result<Vec<Gap>> {
+        let mut found = Vec::new();
         for &Selected { backup, shard } in &self.selection.shards {
             let earlier = self.before(to_ms).find_map(|earlier| {
                 let copy = earlier.manifest.shards.iter().find(|copy| copy.id == shard.id || copy.is_related_to(shard));
@@ -90,17 +125,10 @@ impl Histories<'_> {
                 short_id(&shard.id),
                 format_timestamp(to_ms)
             );
-            if !self.allows_partial {
-                let before_ms = fork.left_ms.max(earlier.map_or(0, |(_, reaches_ms)| reaches_ms));
-                let moments = [before_ms, fork.began_ms].into_iter().filter(|ms| *ms > 0).map(format_timestamp);
-                bail!(
-                    "{doubt}. Restore --at {}, or add --allow-partial. Nothing was changed",
-                    moments.collect::<Vec<_>>().join(" or --at ")
-                );
-            }
-            warnings.push(format!("WARNING: {doubt}"));
+            let before_ms = fork.left_ms.max(earlier.map_or(0, |(_, reaches_ms)| reaches_ms));
+            found.push(Gap { doubt, before_ms, after_ms: fork.began_ms });
         }
-        Ok(warnings)
+        Ok(found)
     }
 
     /// Refuses a time at which the copied server still had data of its own, which it has discarded since.
@@ -307,6 +335,15 @@ fn option_for(backup: &Backup) -> String {
     } else {
         format!("--backup {}", backup.name())
     }
+}
+
+/// A period in which a shard may have acknowledged writes that its backup lacks.
+struct Gap {
+    doubt: String,
+    /// The last time before it; 0 if there is none.
+    before_ms: u64,
+    /// The first time after it.
+    after_ms: u64,
 }
 
 /// A shard, or a whole server or cluster, that has restarted without some or all of its data.
