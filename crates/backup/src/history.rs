@@ -223,13 +223,18 @@ impl Manifest {
     /// Whether two backups that cover a time come from different servers or clusters, which both ran then.
     pub(crate) fn rivals(&self, other: &Self, time_ms: u64) -> bool {
         let forked_ms = self.forks().chain(other.forks()).map(|fork| fork.began_ms).max();
-        let is_common_past = self.any_pair(other, ShardCopy::is_related_to)
-            && time_ms < forked_ms.unwrap_or_else(|| self.begun_ms.max(other.begun_ms));
+        let is_common_past =
+            self.is_related_to(other) && time_ms < forked_ms.unwrap_or_else(|| self.begun_ms.max(other.begun_ms));
         !self.shares_shard(other) && !is_common_past
     }
 
     pub(crate) fn forks(&self) -> impl Iterator<Item = &Fork> {
         self.shards.iter().flat_map(|shard| &shard.forks)
+    }
+
+    /// Whether the two backups may have writes in common.
+    pub fn is_related_to(&self, other: &Self) -> bool {
+        self.any_pair(other, ShardCopy::is_related_to)
     }
 
     /// Whether both backups have one of the shards.

@@ -30,3 +30,14 @@ fn the_suggested_times_lie_outside_the_gaps_of_all_shards() {
         tool.does(&restore(choice.split([' ', ',']).next().expect("a time")), &[]);
     }
 }
+
+#[test]
+fn a_backup_of_another_server_warns_once() {
+    let tool = Tool::new();
+    let servers = [(); 2].map(|()| Server::start(&[]));
+    let warns = |at: usize| {
+        let said = tool.does(&format!("backup backups --from {}", address(servers[at].port)), &[]);
+        said.contains("WARNING: the data does not continue")
+    };
+    assert_eq!([0, 0, 1, 1].map(warns), [false, false, true, false]);
+}

@@ -18,8 +18,15 @@ pub(crate) fn list(arguments: &ListArguments) -> anyhow::Result<Vec<String>> {
         catalog.choose(None)?;
     }
     let line = |backup: &Backup| {
-        if backup.has_all_files(store.as_ref()).is_ok_and(|has_all| !has_all) {
-            return format!("{}: cannot be used: a file is missing or cut off, which `verify` names", backup.name());
+        match backup.has_all_files(store.as_ref()) {
+            Ok(true) => (),
+            Ok(false) => {
+                return format!(
+                    "{}: cannot be used: a file is missing or cut off, which `verify` names",
+                    backup.name()
+                );
+            }
+            Err(why) => return format!("{}: its files cannot be checked: {why}", backup.name()),
         }
         let keys = counted_keys(backup, store.as_ref()).unwrap_or_else(|why| Some(format!("keys unknown: {why}")));
         let keys = keys.unwrap_or_else(|| "keys: not counted".to_owned());

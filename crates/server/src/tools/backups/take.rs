@@ -54,6 +54,7 @@ pub(crate) fn take(arguments: &BackupArguments, from: Endpoint, terminal: &Termi
     let mut job =
         BackupJob { source, uploads, of_source: ErrorReporter::default(), of_store: ErrorReporter::default() };
     loop {
+        warn_of_unrelated_source(&running.saved, &Catalog::open(directory)?, terminal);
         if let Some(keep) = &keep {
             match keep.apply(&Catalog::open(directory)?, terminal.now_ms())? {
                 0 => (),
@@ -79,6 +80,18 @@ pub(crate) fn take(arguments: &BackupArguments, from: Endpoint, terminal: &Termi
     }
     job.finish(&running.saved)?;
     running.describe()
+}
+
+/// Warns if a new backup has nothing in common with the one before it.
+fn warn_of_unrelated_source(new: &Backup, catalog: &Catalog, terminal: &Terminal) {
+    let previous = catalog.live().into_iter().rfind(|backup| backup.name() != new.name());
+    if let Some(previous) = previous.filter(|previous| !previous.manifest.is_related_to(&new.manifest)) {
+        terminal.print_status(&format!(
+            "WARNING: the data does not continue that of the backup {}: the source was made anew, or is another \
+             server or cluster. Check --from",
+            previous.name()
+        ));
+    }
 }
 
 /// A `backup` job that has committed its first backup.
