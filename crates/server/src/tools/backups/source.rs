@@ -22,9 +22,6 @@ const ASK_EVERY: Duration = Duration::from_millis(200);
 /// A part of the error with which a former master refuses all requests, until an operator decides about its data.
 const SUPERSEDED: &str = ", and this server has other data";
 
-/// A part of the error for a server that has taken the address of the named node.
-const DISPLACED: &str = "is another server or cluster now";
-
 /// What an error reply to SHARDCOPY means for the backup.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Refusal {
@@ -120,6 +117,8 @@ pub(super) enum CopyError {
     Lost(String),
     /// No leader has answered within the timeout.
     NoLeader(String),
+    /// The server of `--from` is superseded, or has unrelated data now: do not retry.
+    WrongSource(String),
     /// A fatal error: do not retry.
     Failed(anyhow::Error),
 }
@@ -127,7 +126,7 @@ pub(super) enum CopyError {
 impl CopyError {
     pub(super) fn into_error(self) -> anyhow::Error {
         match self {
-            Self::Outdated(why) | Self::Lost(why) | Self::NoLeader(why) => anyhow!(why),
+            Self::Outdated(why) | Self::Lost(why) | Self::NoLeader(why) | Self::WrongSource(why) => anyhow!(why),
             Self::Failed(error) => error,
         }
     }
@@ -176,7 +175,7 @@ impl<'a> Source<'a> {
                     return Err(CopyError::Failed(anyhow!("{address}: {why}")));
                 }
                 Err(Failure::Refused(why)) if why.contains(SUPERSEDED) && address == self.endpoint.address => {
-                    superseded = Some(anyhow!("{address}: {why}. Name the master with --from"));
+                    superseded = Some(format!("{address}: {why}. Name the master with --from"));
                 }
                 Err(failure) => lost = failure.to_string(),
             }
@@ -185,7 +184,7 @@ impl<'a> Source<'a> {
         let are_all_replaced = members.iter().all(is_replaced);
         let named = unrelated.iter().position(|(address, _)| *address == self.endpoint.address);
         match (superseded, named.map(|at| unrelated.swap_remove(at))) {
-            (Some(why), _) => Err(CopyError::Failed(why)),
+            (Some(why), _) => Err(CopyError::WrongSource(why)),
             (None, Some((address, listed))) if are_all_replaced => self.adopt(&address, listed),
             (None, Some((address, _))) => Err(self.displaced(&address)),
             (None, None) => Err(CopyError::Lost(lost)),
@@ -208,11 +207,11 @@ impl<'a> Source<'a> {
     /// The error while the named server has unrelated data and no other node answers. It is fatal after the timeout.
     fn displaced(&mut self, address: &str) -> CopyError {
         let now_ns = SystemClock.monotonic_ns();
-        let why = format!("{address} {DISPLACED}, and no node with the copied data answers");
+        let why = format!("{address} is another server or cluster now, and no node with the copied data answers");
         if now_ns - *self.displaced_since_ns.get_or_insert(now_ns) < u64::from(self.timeout_seconds) * 1_000_000_000 {
             return CopyError::Lost(why);
         }
-        CopyError::Failed(anyhow!("{why}. Name the right server with --from"))
+        CopyError::WrongSource(format!("{why}. Name the right server with --from"))
     }
 
     fn ask_history(&mut self, address: &str) -> Result<Option<History>, CopyError> {
@@ -428,9 +427,7 @@ impl<'a> Source<'a> {
             Ok(listed) if listed.shards.iter().all(|listed| listed.id != shard.id) => {
                 Err(CopyError::Outdated(format!("shard {} is gone or has a new id", short_id(&shard.id))))
             }
-            Err(CopyError::Failed(why)) if [SUPERSEDED, DISPLACED].iter().any(|end| why.to_string().contains(end)) => {
-                Err(CopyError::Failed(why))
-            }
+            Err(why @ CopyError::WrongSource(_)) => Err(why),
             _ => Ok(()),
         }
     }

@@ -142,8 +142,8 @@ impl BackupJob<'_> {
 
     /// Reports an error of the source. Fails if the error is permanent.
     fn retry_after(&mut self, error: CopyError) -> anyhow::Result<()> {
-        if let CopyError::Failed(why) = error {
-            return Err(why);
+        if let CopyError::Failed(_) | CopyError::WrongSource(_) = error {
+            return Err(error.into_error());
         }
         self.of_source.record(Some(format!("{}: trying again", error.into_error())), self.source.terminal);
         Ok(())
