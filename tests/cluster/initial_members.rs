@@ -4,6 +4,7 @@ use crate::harness::nodes::address;
 use crate::harness::room::Room;
 use crate::harness::server::{CAIRN, FILE, answers, free_port};
 use crate::harness::{Directory, Server, wait_for};
+use crate::operations::admin_cli::Admin;
 
 /// A restarted node joins while it still reopens its shard. That is a race, so the test has several rounds.
 #[test]
@@ -28,4 +29,32 @@ fn nodes_that_restart_before_the_cluster_has_formed_serve_their_slots() {
             wait_for("a write", || (answers(node.port) && ["a", "b", "c"].iter().any(serves)).then_some(()));
         }
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_drained_node_that_returns_empty_replaces_its_former_self() {
+    let _room = Room::take(4);
+    let ports = [(); 4].map(|()| free_port());
+    let members = ports.map(address).join(" ");
+    let mut nodes = ports.map(|port| {
+        let flags = format!(
+            "--cluster-enabled yes --cluster-replicas 0 --cluster-node-timeout 2000 --admin-port {}",
+            free_port()
+        );
+        let flags = format!("{flags} --initial-members {members}");
+        Server::launch(CAIRN, port, Directory::new(), flags.split(' ').map(str::to_owned).collect())
+    });
+    wait_for("four nodes", || ports.into_iter().all(answers).then_some(()));
+    let admin = Admin::of(&nodes[..1]);
+    admin.await_well();
+    let (code, said, errors) = admin.run(&format!("drain {}", address(ports[3])));
+    assert_eq!(code, 0, "{said}{errors}");
+    wait_for("an empty shard with one voter", || (nodes[3].info("raft_voters") == "1").then_some(()));
+    let former = nodes[3].client().run("CLUSTER MYID").text();
+    nodes[3].kill();
+    std::fs::remove_dir_all(nodes[3].directory().join("data")).expect("it is the test's");
+    nodes[3].restart();
+    wait_for("the replacement", || (!nodes[0].client().run("CLUSTER NODES").text().contains(&former)).then_some(()));
+    admin.await_well();
 }
