@@ -189,6 +189,11 @@ impl Topology {
         self.drain_of(node).is_some_and(|operation| operation.kind.removes())
     }
 
+    /// How many nodes the cluster has once the running removals are done.
+    pub fn staying_count(&self) -> usize {
+        self.nodes().keys().filter(|node| !self.is_being_removed(**node)).count()
+    }
+
     /// What an operation still has to do.
     pub fn remaining_of(&self, operation: &Operation) -> Remaining {
         match (operation.state, operation.kind) {

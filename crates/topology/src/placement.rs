@@ -239,11 +239,6 @@ impl<'a> Planner<'a> {
         self.topology.nodes().keys().copied().filter(is_free).map(candidate).collect()
     }
 
-    /// How many nodes the cluster has once the running removals are done.
-    fn staying_count(&self) -> usize {
-        self.topology.nodes().keys().filter(|node| !self.topology.is_being_removed(**node)).count()
-    }
-
     /// Whether a draining voter would be needed if a silent voter does not come back. The group then stays as it is,
     /// because a draining node gets no vote again.
     fn may_need_draining_voter(&self, candidates: &[Candidate<'_>], wanted: usize) -> bool {
@@ -256,7 +251,7 @@ impl<'a> Planner<'a> {
     fn meta(&self) -> Vec<Change> {
         // A draining node must not be needed as the fifth voter, or its drain would never end.
         let undrained_count = self.topology.nodes().keys().filter(|node| !self.topology.is_draining(**node)).count();
-        let wanted = match (self.staying_count(), undrained_count) {
+        let wanted = match (self.topology.staying_count(), undrained_count) {
             (0..3, _) => 1,
             (_, 0..5) => 3,
             _ => 5,
@@ -280,7 +275,7 @@ impl<'a> Planner<'a> {
         let has_slots = !shard.slots.is_empty() || !shard.closing.is_empty();
         self.is_emptying = has_slots && self.topology.homes(id).all(|home| self.topology.is_draining(home));
         let factor = usize::from(self.topology.replication_factor());
-        let wanted = if self.respects_drains { factor.min(self.staying_count()) } else { 1 };
+        let wanted = if self.respects_drains { factor.min(self.topology.staying_count()) } else { 1 };
         let mut candidates = self.ranked(&shard.replicas, shard.leader.map(|leader| leader.node));
         candidates.extend(self.free(id, shard));
         if self.may_need_draining_voter(&candidates, wanted) {

@@ -159,7 +159,7 @@ fn of_topology(topology: &Topology, view: &View) -> Cluster {
     let migrations = topology.past_migrations().iter().chain(topology.migrations()).filter(|known| !known.is_pending());
     let operations = topology.operations().iter().map(|known| operation(topology, known));
     // A node that is only drained keeps its votes until others can take them.
-    let staying = topology.nodes().keys().filter(|id| !topology.is_being_removed(**id)).count();
+    let staying = topology.staying_count();
     // Round down to an odd number, because a group has an odd number of voters.
     let possible = u32::try_from(staying.saturating_sub(1) | 1).unwrap_or(u32::MAX);
     Cluster {
