@@ -1,6 +1,6 @@
 //! SORT reads keys that its arguments do not name. It builds their names from the patterns after BY and GET.
 
-use commands::Spec;
+use commands::{Flags, Spec};
 use resp::Arguments;
 
 use crate::user::User;
@@ -12,7 +12,7 @@ impl User {
     /// Checks the BY and GET patterns of a SORT, and returns the error if the user may not use them. Only a user who
     /// may read every key may use patterns. Returns `None` for all other commands.
     pub fn sort_refusal(&self, spec: &Spec, arguments: Arguments<'_>, database: usize) -> Option<&'static str> {
-        if self.is_unrestricted() || !matches!(spec.name, "SORT" | "SORT_RO") {
+        if self.is_unrestricted() || !spec.flags.contains(Flags::KEY_PATTERNS) {
             return None;
         }
         first_pattern(arguments).filter(|_| !self.may_read_all_keys(spec, arguments, database))

@@ -15,7 +15,8 @@
 //!                     SUNIONSTORE d a b                 DEL d, SADD d ...
 //! ```
 //!
-//! FLUSHALL and the writes of modules are propagated verbatim too. A command that `Propagation::of` does not list is propagated as whole values.
+//! FLUSHALL and the writes of modules are propagated verbatim too. A command whose row states no
+//! [`Propagation`] is propagated as whole values.
 //!
 //! The propagated bytes must be identical on all replicas, and in all versions that know the format of the feed. So a
 //! code change that alters these bytes needs a new feed format, or a new version of the [`Semantics`].
@@ -30,7 +31,7 @@ use std::ops::RangeInclusive;
 use keyspace::{Collection, Context, Expired, Keyspace, Semantics, TouchedKey};
 use resp::{Arguments, Value, parse_reply, write_command};
 
-use crate::spec::{Handler, Spec};
+use crate::spec::{ChangedFields, Handler, Propagation, Spec, StreamChange};
 
 /// Under `Semantics::V1`, a key is propagated again if a command changes it again after this many other keys.
 pub(crate) const LOOK_BACK_KEYS: usize = 64;
@@ -214,9 +215,9 @@ impl FeedEncoder {
 
     /// Whether [`Self::propagate`] needs the command's whole reply. Otherwise it needs only the code of an error.
     pub fn needs_reply(spec: &Spec, semantics: Semantics) -> bool {
-        match Propagation::of(spec, semantics) {
-            Propagation::Popped { .. } | Propagation::Members => true,
-            Propagation::Stream(_) => spec.name != "XCLAIM",
+        match spec.propagation.under(semantics) {
+            Propagation::Popped(..) | Propagation::Members => true,
+            Propagation::Stream(kind) => kind != StreamChange::Claim,
             _ => false,
         }
     }
@@ -228,10 +229,10 @@ impl FeedEncoder {
         let pairs = arguments.iter().zip(arguments.iter().skip(1));
         let mut counts =
             pairs.filter(|(word, _)| word.eq_ignore_ascii_case(b"COUNT")).map(|(_, count)| count).peekable();
-        match spec.name {
-            "SPOP" => arguments.get(2).is_some_and(is_many),
-            "LMPOP" | "BLMPOP" | "ZMPOP" | "BZMPOP" | "XAUTOCLAIM" => counts.any(is_many),
-            "XREADGROUP" => counts.peek().is_none() || counts.any(is_many),
+        match spec.propagation {
+            Propagation::Members => arguments.get(2).is_some_and(is_many),
+            Propagation::Popped(_, Some(_)) | Propagation::Stream(StreamChange::AutoClaim) => counts.any(is_many),
+            Propagation::Stream(StreamChange::ReadGroup) => counts.peek().is_none() || counts.any(is_many),
             _ => false,
         }
     }
@@ -241,7 +242,7 @@ impl FeedEncoder {
         // Whether a read fails because of its size depends on the replica's limit for the reply.
         let is_read = matches!(change.spec.handler, Handler::Read(_)) && change.spec.stores_result.is_none();
         let is_error = change.reply.starts_with(if is_read { b"-WRONGTYPE" } else { b"-" });
-        let how = if is_error { Propagation::Nothing } else { Propagation::of(change.spec, change.context.semantics) };
+        let how = if is_error { Propagation::Nothing } else { change.spec.propagation.under(change.context.semantics) };
         if !matches!(how, Propagation::Value) {
             self.propagate_expired(change.expired);
         }
@@ -279,9 +280,9 @@ impl FeedEncoder {
             Propagation::Expiry => {
                 change.keys().for_each(|key| self.propagate_expiry_time(keyspace, change.context, key))
             }
-            Propagation::Popped { left, right } => {
+            Propagation::Popped(name, other_end) => {
                 let Some((key, popped)) = change.reply_value().as_ref().and_then(key_and_popped) else { return };
-                let name = if takes_right(change, right) { right } else { left };
+                let name = other_end.filter(|(word, _)| follows_keys(change, word)).map_or(name, |(_, name)| name);
                 put(self, &[name.as_bytes(), &key, popped.to_string().as_bytes()]);
             }
             Propagation::Members => match change.reply_value() {
@@ -295,8 +296,8 @@ impl FeedEncoder {
                 None => (),
             },
             Propagation::Fields(fields) => self.propagate_fields(keyspace, change, fields),
-            Propagation::Stream(propagate) => {
-                if !propagate(self, keyspace, change) {
+            Propagation::Stream(kind) => {
+                if !streams::propagate(kind, self, keyspace, change) {
                     change.keys().for_each(|key| self.propagate_value(keyspace, change.context, key));
                 }
             }
@@ -402,144 +403,10 @@ fn key_and_popped(reply: &Value) -> Option<(Vec<u8>, usize)> {
     Some((key.as_bytes()?.to_vec(), popped.as_array().map_or(1, <[Value]>::len)))
 }
 
-/// Whether a pop took elements from the right end of a list, or the highest scores of a sorted set. The command's name
-/// or the argument after its keys decides.
-fn takes_right(change: &Change<'_>, right: &str) -> bool {
-    if matches!(change.spec.name, "BRPOP" | "BZPOPMAX") {
-        return true;
-    }
-    let end = change.spec.keys(change.arguments).and_then(|positions| change.arguments.get(positions.last()? + 1));
-    let word: &[u8] = if right == "RPOP" { b"RIGHT" } else { b"MAX" };
-    end.is_some_and(|end| end.eq_ignore_ascii_case(word))
-}
-
-/// How a hash command names its fields.
-#[derive(Clone, Copy)]
-enum Fields {
-    /// The single field after the key, which has a new value.
-    One,
-    /// `FIELDS count field ...`: the fields have new expiry times, or were deleted.
-    Timed,
-    /// `FIELDS count field value ...`: the fields have new values.
-    Set,
-}
-
-/// How a command is propagated.
-#[derive(Clone, Copy)]
-enum Propagation {
-    /// The command is not propagated.
-    Nothing,
-    Verbatim,
-    /// Verbatim, even if no key has changed.
-    Always,
-    /// Verbatim, but cut off after this many arguments.
-    First(usize),
-    /// Under this other command name, and cut off after this many arguments.
-    Renamed(&'static str, usize),
-    /// As the absolute expiry times of the changed keys.
-    Expiry,
-    /// As a pop of a known number of elements from one key.
-    Popped {
-        left: &'static str,
-        right: &'static str,
-    },
-    /// With the arguments that a module has changed.
-    Rewritten(module_api::Rewrite),
-    /// As an SREM of the members that the reply lists.
-    Members,
-    Fields(Fields),
-    /// By this stream-specific function. If the function returns `false`, the values of the changed keys are propagated
-    /// instead.
-    Stream(fn(&mut FeedEncoder, &Keyspace, &Change<'_>) -> bool),
-    /// As the value of each key that has changed.
-    Value,
-}
-
-impl Propagation {
-    fn of(spec: &Spec, semantics: Semantics) -> Self {
-        match spec.name {
-            _ if let Some(rewrite) = spec.origin.and_then(|origin| origin.command.rewrite) => Self::Rewritten(rewrite),
-            name if depends_on_data_alone(name) || spec.origin.is_some() => Self::Verbatim,
-            "FLUSHALL" | "FLUSHDB" | "SWAPDB" => Self::Always,
-            "EXPIRE" | "EXPIREAT" | "PERSIST" | "PEXPIRE" | "PEXPIREAT" | "GETEX" => Self::Expiry,
-            "BLMOVE" => Self::Renamed("LMOVE", 5),
-            "BRPOPLPUSH" => Self::Renamed("RPOPLPUSH", 3),
-            "BLPOP" | "BRPOP" | "LMPOP" | "BLMPOP" => Self::Popped { left: "LPOP", right: "RPOP" },
-            "BZPOPMIN" | "BZPOPMAX" | "ZMPOP" | "BZMPOP" => Self::Popped { left: "ZPOPMIN", right: "ZPOPMAX" },
-            "SPOP" => Self::Members,
-            "HINCRBYFLOAT" => Self::Fields(Fields::One),
-            "HSETEX" => Self::Fields(Fields::Set),
-            "HEXPIRE" | "HEXPIREAT" | "HPEXPIRE" | "HPEXPIREAT" | "HPERSIST" | "HGETEX" | "HGETDEL" => {
-                Self::Fields(Fields::Timed)
-            }
-            "XSETID" | "XGROUP|SETID" | "XGROUP|CREATE" if semantics == Semantics::V2 => Self::Verbatim,
-            "XSETID" => Self::First(3),
-            "XGROUP|SETID" => Self::First(5),
-            "XGROUP|CREATE" => Self::Stream(streams::create_group),
-            "XADD" => Self::Stream(streams::add),
-            "XTRIM" => Self::Stream(streams::trim),
-            "XREADGROUP" => Self::Stream(streams::read_group),
-            "XCLAIM" => Self::Stream(streams::claim),
-            "XAUTOCLAIM" => Self::Stream(streams::auto_claim),
-            _ => Self::Value,
-        }
-    }
-}
-
-/// Whether a command can be propagated verbatim: it has the same effect on every server with the same data, and Redis
-/// 6.2 knows it.
-fn depends_on_data_alone(name: &str) -> bool {
-    matches!(
-        name,
-        "APPEND"
-            | "BITFIELD"
-            | "COPY"
-            | "DECR"
-            | "DECRBY"
-            | "DEL"
-            | "GEOADD"
-            | "HDEL"
-            | "HINCRBY"
-            | "HMSET"
-            | "HSET"
-            | "HSETNX"
-            | "INCR"
-            | "INCRBY"
-            | "LINSERT"
-            | "LMOVE"
-            | "LPOP"
-            | "LPUSH"
-            | "LPUSHX"
-            | "LREM"
-            | "LSET"
-            | "LTRIM"
-            | "MOVE"
-            | "RENAME"
-            | "RENAMENX"
-            | "RPOP"
-            | "RPOPLPUSH"
-            | "RPUSH"
-            | "RPUSHX"
-            | "SADD"
-            | "SETBIT"
-            | "SETRANGE"
-            | "SMOVE"
-            | "SREM"
-            | "UNLINK"
-            | "XACK"
-            | "XDEL"
-            | "XGROUP|CREATECONSUMER"
-            | "XGROUP|DELCONSUMER"
-            | "XGROUP|DESTROY"
-            | "ZADD"
-            | "ZINCRBY"
-            | "ZPOPMAX"
-            | "ZPOPMIN"
-            | "ZREM"
-            | "ZREMRANGEBYLEX"
-            | "ZREMRANGEBYRANK"
-            | "ZREMRANGEBYSCORE"
-    )
+/// Whether this word follows the keys of the command.
+fn follows_keys(change: &Change<'_>, word: &str) -> bool {
+    let next = change.spec.keys(change.arguments).and_then(|positions| change.arguments.get(positions.last()? + 1));
+    next.is_some_and(|next| next.eq_ignore_ascii_case(word.as_bytes()))
 }
 
 #[cfg(test)]

@@ -101,14 +101,12 @@ pub fn allocation_estimate(
 
 /// Whether the command is a write only because of its option STORE. Its estimate leaves out what it needs for a reply.
 pub fn stores_optionally(spec: &Spec) -> bool {
-    matches!(spec.name, "SORT" | "GEORADIUS" | "GEORADIUSBYMEMBER")
+    spec.flags.contains(Flags::STORES_OPTIONALLY)
 }
 
 /// Whether a call may remove several elements that only its reply holds afterwards.
 pub fn pops_several(spec: &Spec, arguments: Arguments<'_>) -> bool {
-    let takes_count =
-        matches!(spec.name, "LPOP" | "RPOP" | "LMPOP" | "BLMPOP" | "SPOP" | "ZPOPMIN" | "ZPOPMAX" | "ZMPOP" | "BZMPOP");
-    takes_count && crate::growth_rules::requested_count(arguments) > 1
+    spec.flags.contains(Flags::POPS_COUNT) && crate::growth_rules::requested_count(arguments) > 1
 }
 
 /// Adds the headers of the chunks or pages in which a large value is stored.

@@ -2,23 +2,22 @@
 
 use resp::Arguments;
 
-use crate::spec::Spec;
+use crate::spec::{AcrossShards, Flags, Handler, KeyPositions, Spec};
 
 /// Whether the command reads or changes all keys of a database.
 pub fn uses_all_keys(spec: &Spec) -> bool {
-    matches!(
-        spec.name,
-        "DBSIZE"
-            | "KEYS"
-            | "RANDOMKEY"
-            | "SCAN"
-            | "FLUSHALL"
-            | "FLUSHDB"
-            | "SWAPDB"
-            | "DEBUG|RELOAD"
-            | "DEBUG|LOADAOF"
-            | "MODULE-COUNTKEYS"
-    )
+    matches!((spec.handler, spec.across_shards), (Handler::Read(_) | Handler::Write(_), AcrossShards::All(_)))
+        || spec.flags.contains(Flags::ALL_KEYS)
+}
+
+/// The keys by which the proxy routes a call. They include those of DEBUG, which COMMAND and ACL rules do not know.
+pub fn routing_keys(spec: &Spec, arguments: Arguments<'_>) -> Option<KeyPositions> {
+    let end = match spec.across_shards {
+        _ if !spec.flags.contains(Flags::UNLISTED_KEYS) => return spec.keys(arguments),
+        AcrossShards::Split(_) => arguments.len(),
+        _ => 3,
+    };
+    Some(KeyPositions { also: None, next: 2, end, step: 1 })
 }
 
 /// Whether the command may use keys that are not among its arguments, apart from those that a script uses.
@@ -28,7 +27,7 @@ pub fn uses_unnamed_keys(spec: &Spec, arguments: Arguments<'_>) -> bool {
 
 /// The BY and GET patterns of SORT that form key names. Empty for any other command.
 pub fn sort_patterns<'a>(spec: &Spec, arguments: Arguments<'a>) -> Vec<&'a [u8]> {
-    if !matches!(spec.name, "SORT" | "SORT_RO") {
+    if !spec.flags.contains(Flags::KEY_PATTERNS) {
         return Vec::new();
     }
     let is_option = |word: &[u8]| word.eq_ignore_ascii_case(b"BY") || word.eq_ignore_ascii_case(b"GET");

@@ -19,7 +19,9 @@
 //! 1. Write its golden script, `scripts/<family>/<command>`: what a client types and sees. Take the replies from a real
 //!    Redis or Valkey.
 //! 2. Add a row to `COMMANDS` of the family's file: `Spec::read` or `Spec::write`, then the modifiers for its flags.
-//!    A write that can add more than its own length needs `.grows(..)`.
+//!    A write that can add more than its own length needs `.grows(..)`. The defaults for a cluster and for replicas of
+//!    Redis copy whole values; `.split(..)` and `.propagated(..)` state a cheaper way. A command on all keys needs
+//!    `.on_all_shards(..)`.
 //! 3. Write the handler below the rows. It has three steps, in this order: take every argument from `args` and finish
 //!    with `args.end()?`; call the keyspace; write the reply. Operations on data belong in the `keyspace` crate, as
 //!    methods of the value type. A command with options parses them into a private struct. Most handlers have 5 to 25
@@ -99,7 +101,7 @@ pub use growth::{
     TooMuchWork, allocation_estimate, grows_slightly, growth, logged_growth, may_be_slow, may_convert, pops_several,
     scans_value, stores_optionally,
 };
-pub use key_scope::{sort_patterns, uses_all_keys, uses_unnamed_keys};
+pub use key_scope::{routing_keys, sort_patterns, uses_all_keys, uses_unnamed_keys};
 pub use keyspace::Context;
 pub use loaded::manifest::{ModuleManifest, StoredModule};
 pub use loaded::module_table::ModuleTable;
@@ -125,8 +127,8 @@ pub use slots::{CLUSTER_DOWN, CROSS_SLOT, NOT_SERVED, slot_of};
 pub use sort_pattern::key_of_pattern;
 pub use spec::definition::{Access, CommandDefinition, LoadedCommand, parse_loaded_name};
 pub use spec::{
-    Arity, Flags, Handler, KeyPositions, KeySpecFlags, Keys, KeywordKeys, Origin, ReadFn, Reader, Spec, WriteFn,
-    Writer, categories,
+    AcrossShards, Arity, DatabaseUse, Flags, Handler, KeyPositions, KeySpecFlags, Keys, KeywordKeys, Origin, ReadFn,
+    Reader, ReplyMerge, Spec, WriteFn, Writer, categories,
 };
 pub use table::registry::registered;
 pub use table::{

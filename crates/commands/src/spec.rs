@@ -3,15 +3,22 @@
 pub(crate) mod definition;
 mod describe;
 mod facts;
+mod flags;
 mod history;
 mod key_use;
 mod module;
+mod propagation;
+mod scope;
 mod since;
 mod syntax;
 
 pub use describe::categories;
+pub use flags::Flags;
 pub use key_use::KeySpecFlags;
 pub use module::Origin;
+pub use module_api::{AcrossShards, ReplyMerge};
+pub(crate) use propagation::{ChangedFields, Propagation, StreamChange};
+pub use scope::DatabaseUse;
 
 use keyspace::{Context, Keyspace};
 use module_api::GrowthRule;
@@ -190,6 +197,11 @@ pub struct KeyPositions {
 
 impl KeyPositions {
     const NONE: Self = Self { also: None, next: 0, end: 0, step: 1 };
+
+    /// For a range up to the last argument: whether the last key has all the arguments that belong to it.
+    pub const fn are_groups_whole(&self) -> bool {
+        (self.end - self.next).is_multiple_of(self.step)
+    }
 }
 
 impl Iterator for KeyPositions {
@@ -204,82 +216,6 @@ impl Iterator for KeyPositions {
         let position = self.next;
         self.next += self.step;
         Some(position)
-    }
-}
-
-/// Properties of a command, as a set of bits. The node's checks and COMMAND INFO read them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Flags(u32);
-
-impl Flags {
-    /// Refused when the shard is out of memory.
-    pub const DENYOOM: Self = Self(1);
-    /// Takes constant or logarithmic time.
-    pub const FAST: Self = Self(1 << 1);
-    /// In the ACL categories `@list`, `@set` and `@sortedset`, although COMMAND DOCS lists the command in another
-    /// group.
-    pub const COLLECTIONS: Self = Self(1 << 22);
-    /// Allowed while the node is loading its data.
-    pub const LOADING: Self = Self(1 << 2);
-    /// Allowed on a replica that has no contact with its leader.
-    pub const STALE: Self = Self(1 << 3);
-    /// Runs without authentication.
-    pub const NO_AUTH: Self = Self(1 << 4);
-    /// Not allowed in scripts.
-    pub const NOSCRIPT: Self = Self(1 << 5);
-    /// Not allowed inside of MULTI.
-    pub const NO_MULTI: Self = Self(1 << 6);
-    /// For operators. In the ACL categories `@admin` and `@dangerous`, too.
-    pub const ADMIN: Self = Self(1 << 7);
-    /// May block.
-    pub const BLOCKING: Self = Self(1 << 8);
-    /// Runs while a slow script blocks other commands.
-    pub const ALLOW_BUSY: Self = Self(1 << 9);
-    /// In the ACL category `@dangerous`.
-    pub const DANGEROUS: Self = Self(1 << 10);
-    /// In the ACL category `@keyspace`, although COMMAND DOCS lists the command in another group.
-    pub const KEYSPACE: Self = Self(1 << 12);
-    /// In the ACL category `@connection`, although COMMAND DOCS lists the command in another group.
-    pub const CONNECTION: Self = Self(1 << 17);
-    /// In the ACL category `@admin`, although the command does not have the `admin` flag.
-    pub const ADMIN_CATEGORY: Self = Self(1 << 18);
-    /// A Pub/Sub command, and so in the ACL category `@pubsub`.
-    pub const PUBSUB: Self = Self(1 << 19);
-    /// May be called without keys, though it can have some.
-    pub const NO_MANDATORY_KEYS: Self = Self(1 << 20);
-    /// Not shown by MONITOR.
-    pub const SKIP_MONITOR: Self = Self(1 << 21);
-    /// Changes data, although its handler is not a `Handler::Write`: MIGRATE, and the FUNCTION subcommands that change
-    /// libraries.
-    pub const WRITES: Self = Self(1 << 24);
-    /// The command's arguments depend on session state, so the session rewrites them for the log: see
-    /// [`crate::Fieldsets`].
-    pub const OF_SESSION: Self = Self(1 << 23);
-    /// Does not run while the node loads new data and still serves the old data.
-    pub const NO_ASYNC_LOADING: Self = Self(1 << 13);
-    /// The positions of the command's keys depend on its arguments. This flag is derived from the `keys` field of the
-    /// row.
-    pub(crate) const MOVABLE_KEYS: Self = Self(1 << 15);
-    /// The command may use a slot that is being imported, as it would after ASKING.
-    pub const ASKING: Self = Self(1 << 16);
-    /// Not shown in the slow log.
-    pub const SKIP_SLOWLOG: Self = Self(1 << 14);
-    /// The reply does not depend on data, so it may be produced before the replies to earlier commands of the same
-    /// connection.
-    pub const ORDER_FREE: Self = Self(1 << 11);
-    /// A module adds the command.
-    pub(crate) const MODULE: Self = Self(1 << 25);
-    /// Clients cannot call the command, and do not see it.
-    pub const INTERNAL: Self = Self(1 << 26);
-
-    /// Whether all of these flags are set.
-    pub const fn contains(self, flags: Self) -> bool {
-        self.0 & flags.0 == flags.0
-    }
-
-    /// The union of both sets of flags.
-    pub const fn with(self, flags: Self) -> Self {
-        Self(self.0 | flags.0)
     }
 }
 
@@ -312,8 +248,16 @@ pub struct Spec {
     pub(crate) grows_slightly: bool,
     pub(crate) converts: bool,
     pub(crate) scans_value: bool,
-    /// The command tips of COMMAND INFO: hints for proxies and tests.
-    pub tips: &'static [&'static str],
+    /// Whether the cost and the reply of a call depend on the length of its arguments, and hardly on the values.
+    pub is_cheap: fn(Arguments<'_>) -> bool,
+    /// How the command runs when its data is on several shards.
+    pub across_shards: AcrossShards,
+    /// What the command does with databases.
+    pub database_use: DatabaseUse,
+    /// How replicas of Redis get the command's changes.
+    pub(crate) propagation: Propagation,
+    /// The tips of COMMAND INFO, besides those that follow from `across_shards`.
+    pub(crate) tips: &'static [&'static str],
     /// Set if a built-in module adds the command.
     pub origin: Option<Origin>,
     /// Set if a loaded module adds the command.
@@ -322,7 +266,7 @@ pub struct Spec {
 
 impl Spec {
     const fn new(name: &'static str, arity: Arity, keys: Keys, handler: Handler, summary: &'static str) -> Self {
-        let (flags, key_uses, variable_use, stores_result, waits) = (Flags(0), &[], None, None, None);
+        let (flags, key_uses, variable_use, stores_result, waits) = (Flags::NONE, &[], None, None, None);
         Self {
             name,
             arity,
@@ -338,6 +282,10 @@ impl Spec {
             grows_slightly: false,
             converts: false,
             scans_value: false,
+            is_cheap: |_| false,
+            across_shards: AcrossShards::Whole,
+            database_use: DatabaseUse::Selected,
+            propagation: Propagation::Value,
             tips: &[],
             origin: None,
             loaded: None,
@@ -445,6 +393,26 @@ impl Spec {
         self
     }
 
+    /// States that every call is cheap: see [`Spec::is_cheap`].
+    pub(crate) const fn cheap(self) -> Self {
+        self.cheap_if(|_| true)
+    }
+
+    /// States which calls are cheap.
+    pub(crate) const fn cheap_if(self, is_cheap: fn(Arguments<'_>) -> bool) -> Self {
+        Self { is_cheap, ..self }
+    }
+
+    /// States how replicas of Redis get the changes, if not as whole values.
+    pub(crate) const fn propagated(self, propagation: Propagation) -> Self {
+        Self { propagation, ..self }
+    }
+
+    /// Short for [`Propagation::Verbatim`].
+    pub(crate) const fn verbatim(self) -> Self {
+        self.propagated(Propagation::Verbatim)
+    }
+
     /// Sets the command tips.
     pub(crate) const fn tips(mut self, tips: &'static [&'static str]) -> Self {
         self.tips = tips;
@@ -498,6 +466,11 @@ impl Spec {
     /// Whether the command runs a script that may write.
     pub const fn may_write_by_script(&self) -> bool {
         matches!(self.handler, Handler::Script(ScriptCommand::Run(run)) if !run.is_read_only)
+    }
+
+    /// Whether the command is a subcommand of CLIENT.
+    pub fn is_about_client(&self) -> bool {
+        self.name.starts_with("CLIENT|")
     }
 
     /// The container's name, if this is a subcommand's row.

@@ -13,7 +13,7 @@
 //!    only. Every replica stores the replies under the request's id.
 //! 5. Back on the proxy's I/O thread: if the answer is missing, [`request`] recovers the stored replies from the
 //!    shard's next leader. [`forward`] sends the parts that have not run again, within the client's [`patience`].
-//! 6. [`merge`] makes one reply from the replies of all parts.
+//! 6. [`crate::routing::merge`] makes one reply from the replies of all parts.
 //!
 //! A command whose keys are on several shards runs as a [`transaction`] instead.
 //!
@@ -23,8 +23,6 @@ pub(crate) mod backend;
 pub(crate) mod compat;
 pub(crate) mod connections;
 pub(crate) mod forward;
-pub(crate) mod key_counts;
-pub(crate) mod merge;
 pub(crate) mod message;
 pub(crate) mod patience;
 pub(crate) mod plan;

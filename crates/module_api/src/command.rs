@@ -3,7 +3,7 @@
 use keyspace::{Context, Keyspace};
 use resp::Reply;
 
-use crate::{Args, GrowthRule, Outcome, Query};
+use crate::{AcrossShards, Args, GrowthRule, Outcome, Query};
 
 /// The handler of a command that cannot change the keyspace.
 pub type ReadFn = fn(&Keyspace, &mut Args<'_>, &Context, &mut Reply) -> Outcome;
@@ -67,6 +67,10 @@ pub struct Command {
     pub grows_slightly: bool,
     /// A write may read much of a large value.
     pub scans_value: bool,
+    /// Whether the command bounds its own work, however often it names a large key.
+    pub limits_work: bool,
+    /// How the command runs when its keys are on several shards.
+    pub across_shards: AcrossShards,
     /// The first version of Redis's module that has the command.
     pub since: &'static str,
     /// The arguments, in the notation of `commands/spec/syntax.rs`.
@@ -95,6 +99,8 @@ impl Command {
             growth: GrowthRule::Length,
             grows_slightly: false,
             scans_value: false,
+            limits_work: false,
+            across_shards: AcrossShards::Whole,
             rewrite: None,
             since,
             syntax,
@@ -143,6 +149,18 @@ impl Command {
     /// Sets [`Self::is_fast`].
     pub const fn fast(mut self) -> Self {
         self.is_fast = true;
+        self
+    }
+
+    /// States that the command bounds its own work.
+    pub const fn limits_work(mut self) -> Self {
+        self.limits_work = true;
+        self
+    }
+
+    /// States how the command runs when its keys are on several shards.
+    pub const fn across_shards(mut self, across_shards: AcrossShards) -> Self {
+        self.across_shards = across_shards;
         self
     }
 }

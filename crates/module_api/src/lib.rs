@@ -7,6 +7,7 @@
 //! A command of a module obeys the rules of apply. The change feed carries a write verbatim, so a write must not
 //! depend on the seed. If it depends on the time, [`Command::propagated_as`] must put that time into its arguments.
 
+mod across_shards;
 mod args;
 mod budget;
 mod command;
@@ -18,6 +19,7 @@ mod reply;
 
 use keyspace::{ModuleType, ModuleValue};
 
+pub use across_shards::{AcrossShards, ReplyMerge};
 pub use args::Args;
 pub use budget::{Budget, BudgetCheck, MemoryCheck};
 pub use command::{Command, Handler, Keys, ReadFn, Rewrite, WriteFn};

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use commands::{KeySpecFlags, Spec, TooMuchWork};
+use commands::{Flags, KeySpecFlags, Spec, TooMuchWork};
 use keyspace::{Context, Keyspace};
 use resp::{ArgumentRanges, Arguments, Reply};
 use search::IndexGrowth;
@@ -118,7 +118,9 @@ impl Workspace {
             if let Some(target) = commands::target_database(spec, arguments) {
                 self.open_key(data, target, key)?;
             }
-            if touches && spec.key_use(number, arguments).contains(KeySpecFlags::READ) || spec.name == "TOUCH" {
+            if touches && spec.key_use(number, arguments).contains(KeySpecFlags::READ)
+                || spec.flags.contains(Flags::TOUCHES)
+            {
                 data.touch(&Context::of_entry(usize::from(database), self.part.time_ms, self.seed), key);
             }
         }

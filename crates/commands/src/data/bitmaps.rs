@@ -14,12 +14,12 @@ const ONE: Keys = Keys::One(1);
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::write("SETBIT",      Exactly(4), ONE, setbit,             "Sets a bit of a string and returns what it was.").denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows(SETBIT_GROWTH),
+    Spec::write("SETBIT",      Exactly(4), ONE, setbit,             "Sets a bit of a string and returns what it was.").denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows(SETBIT_GROWTH).verbatim(),
     Spec::read ("GETBIT",      Exactly(3), ONE, getbit,             "Returns a bit of a string.").fast(),
     Spec::read ("BITCOUNT",    AtLeast(2), ONE, bitcount,           "Counts the bits of a string that are set."),
     Spec::read ("BITPOS",      AtLeast(3), ONE, bitpos,             "Finds the first bit of a string that is set, or that is not."),
     Spec::write("BITOP",       AtLeast(4), Keys::Range { first: 2, last: -1, step: 1 }, bitop, "Combines strings bit by bit and stores the result.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(BITOP_GROWTH),
-    Spec::write("BITFIELD",    AtLeast(2), ONE, field::bitfield,    "Reads and changes integers within a string.").denyoom().variable_use(&[KeySpecFlags::READ_AND_CHANGE.with(KeySpecFlags::VARIABLE)], field::key_use).grows(field::GROWTH),
+    Spec::write("BITFIELD",    AtLeast(2), ONE, field::bitfield,    "Reads and changes integers within a string.").denyoom().variable_use(&[KeySpecFlags::READ_AND_CHANGE.with(KeySpecFlags::VARIABLE)], field::key_use).grows(field::GROWTH).verbatim(),
     Spec::read ("BITFIELD_RO", AtLeast(2), ONE, field::bitfield_ro, "Reads integers within a string.").fast(),
 ];
 

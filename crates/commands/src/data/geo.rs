@@ -9,20 +9,20 @@ use resp::Reply;
 use crate::args::Args;
 use crate::data::sorted_sets::{AddOptions, add};
 use crate::error::{CommandError, CommandResult, GeoError};
-use crate::spec::{Arity::*, KeySpecFlags, Keys, Spec};
+use crate::spec::{Arity::*, Flags, KeySpecFlags, Keys, Spec};
 
 const ONE: Keys = Keys::One(1);
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::write("GEOADD",               AtLeast(5), ONE, geoadd,  "Adds places to a sorted set, or moves them.").denyoom().converts(),
+    Spec::write("GEOADD",               AtLeast(5), ONE, geoadd,  "Adds places to a sorted set, or moves them.").denyoom().converts().verbatim(),
     Spec::read ("GEOPOS",               AtLeast(2), ONE, geopos,  "Returns the coordinates of members."),
     Spec::read ("GEOHASH",              AtLeast(2), ONE, geohash, "Returns the geohashes of members."),
     Spec::read ("GEODIST",              AtLeast(4), ONE, geodist, "Returns the distance between two members."),
     Spec::read ("GEOSEARCH",            AtLeast(7), ONE, search::geosearch, "Returns the members within a circle, a box or a polygon."),
     Spec::write("GEOSEARCHSTORE",       AtLeast(8), Keys::Range { first: 1, last: 2, step: 1 }, search::geosearchstore, "Stores the members that GEOSEARCH would return.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(search::STORE_GROWTH),
-    Spec::write("GEORADIUS",            AtLeast(6), search::STORED_BY_RADIUS, search::georadius, "Returns the members within a distance from coordinates, or stores them.").denyoom().uses(search::STORED_USES).grows(search::BY_RADIUS_GROWTH),
-    Spec::write("GEORADIUSBYMEMBER",    AtLeast(5), search::STORED_BY_MEMBER, search::georadiusbymember, "Returns the members within a distance from a member, or stores them.").denyoom().uses(search::STORED_USES).grows(search::BY_MEMBER_GROWTH),
+    Spec::write("GEORADIUS",            AtLeast(6), search::STORED_BY_RADIUS, search::georadius, "Returns the members within a distance from coordinates, or stores them.").denyoom().uses(search::STORED_USES).grows(search::BY_RADIUS_GROWTH).flags(Flags::STORES_OPTIONALLY),
+    Spec::write("GEORADIUSBYMEMBER",    AtLeast(5), search::STORED_BY_MEMBER, search::georadiusbymember, "Returns the members within a distance from a member, or stores them.").denyoom().uses(search::STORED_USES).grows(search::BY_MEMBER_GROWTH).flags(Flags::STORES_OPTIONALLY),
     Spec::read ("GEORADIUS_RO",         AtLeast(6), ONE, search::georadius_ro, "Returns the members within a distance from coordinates."),
     Spec::read ("GEORADIUSBYMEMBER_RO", AtLeast(5), ONE, search::georadiusbymember_ro, "Returns the members within a distance from a member."),
 ];

@@ -15,13 +15,13 @@ use crate::data::scan::{ScanExtra, ScanOptions};
 use crate::error::{CommandError, CommandResult};
 use crate::growth_rules::DECIMAL;
 use crate::node::session::SessionCommand;
-use crate::spec::{Arity::*, Flags, KeySpecFlags, Keys, Spec};
+use crate::spec::{Arity::*, ChangedFields, Flags, KeySpecFlags, Keys, Propagation, Spec};
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::write("HSET",         AtLeast(4), Keys::One(1), hset,         "Sets fields of a hash.").fast().denyoom().converts(),
-    Spec::write("HMSET",        AtLeast(4), Keys::One(1), hmset,        "Sets fields of a hash; HSET says how many are new.").fast().denyoom().converts(),
-    Spec::write("HSETNX",       Exactly(4), Keys::One(1), hsetnx,       "Sets a field of a hash unless it is there.").fast().denyoom().uses(&[KeySpecFlags::ADD]).converts(),
+    Spec::write("HSET",         AtLeast(4), Keys::One(1), hset,         "Sets fields of a hash.").fast().denyoom().converts().cheap().verbatim(),
+    Spec::write("HMSET",        AtLeast(4), Keys::One(1), hmset,        "Sets fields of a hash; HSET says how many are new.").fast().denyoom().converts().verbatim(),
+    Spec::write("HSETNX",       Exactly(4), Keys::One(1), hsetnx,       "Sets a field of a hash unless it is there.").fast().denyoom().uses(&[KeySpecFlags::ADD]).converts().verbatim(),
     Spec::read ("HGET",         Exactly(3), Keys::One(1), hget,         "Returns the value of a field of a hash.").fast(),
     Spec::read ("HMGET",        AtLeast(3), Keys::One(1), hmget,        "Returns the values of some fields of a hash.").fast(),
     Spec::read ("HGETALL",      Exactly(2), Keys::One(1), hgetall,      "Returns all fields of a hash with their values.").tips(&["nondeterministic_output_order"]),
@@ -30,22 +30,22 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("HEXISTS",      Exactly(3), Keys::One(1), hexists,      "Says whether a hash has a field.").fast().uses(&[KeySpecFlags::INSPECT]),
     Spec::read ("HLEN",         Exactly(2), Keys::One(1), hlen,         "Returns the number of fields of a hash.").fast().uses(&[KeySpecFlags::INSPECT]),
     Spec::read ("HSTRLEN",      Exactly(3), Keys::One(1), hstrlen,      "Returns the length of a field's value.").fast().uses(&[KeySpecFlags::INSPECT]),
-    Spec::write("HDEL",         AtLeast(3), Keys::One(1), hdel,         "Removes fields of a hash.").fast().uses(&[KeySpecFlags::DISCARD]),
-    Spec::write("HINCRBY",      Exactly(4), Keys::One(1), hincrby,      "Adds to the integer in a field of a hash.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).converts(),
-    Spec::write("HINCRBYFLOAT", Exactly(4), Keys::One(1), hincrbyfloat, "Adds to the number in a field of a hash.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows(DECIMAL),
+    Spec::write("HDEL",         AtLeast(3), Keys::One(1), hdel,         "Removes fields of a hash.").fast().uses(&[KeySpecFlags::DISCARD]).cheap().verbatim(),
+    Spec::write("HINCRBY",      Exactly(4), Keys::One(1), hincrby,      "Adds to the integer in a field of a hash.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).converts().cheap().verbatim(),
+    Spec::write("HINCRBYFLOAT", Exactly(4), Keys::One(1), hincrbyfloat, "Adds to the number in a field of a hash.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows(DECIMAL).propagated(Propagation::Fields(ChangedFields::One)),
     Spec::read ("HRANDFIELD",   AtLeast(2), Keys::One(1), hrandfield,   "Returns random fields of a hash.").tips(&["nondeterministic_output"]),
-    Spec::write("HEXPIRE",      AtLeast(6), Keys::One(1), expiry::hexpire,      "Lets fields of a hash expire after seconds.").fast().grows_slightly(),
-    Spec::write("HPEXPIRE",     AtLeast(6), Keys::One(1), expiry::hpexpire,     "Lets fields of a hash expire after milliseconds.").fast().grows_slightly(),
-    Spec::write("HEXPIREAT",    AtLeast(6), Keys::One(1), expiry::hexpireat,    "Lets fields of a hash expire at a time in seconds since 1970.").fast().grows_slightly(),
-    Spec::write("HPEXPIREAT",   AtLeast(6), Keys::One(1), expiry::hpexpireat,   "Lets fields of a hash expire at a time in milliseconds since 1970.").fast().grows_slightly(),
-    Spec::write("HPERSIST",     AtLeast(5), Keys::One(1), expiry::hpersist,     "Keeps fields of a hash from expiring.").fast(),
+    Spec::write("HEXPIRE",      AtLeast(6), Keys::One(1), expiry::hexpire,      "Lets fields of a hash expire after seconds.").fast().grows_slightly().propagated(Propagation::Fields(ChangedFields::Timed)),
+    Spec::write("HPEXPIRE",     AtLeast(6), Keys::One(1), expiry::hpexpire,     "Lets fields of a hash expire after milliseconds.").fast().grows_slightly().propagated(Propagation::Fields(ChangedFields::Timed)),
+    Spec::write("HEXPIREAT",    AtLeast(6), Keys::One(1), expiry::hexpireat,    "Lets fields of a hash expire at a time in seconds since 1970.").fast().grows_slightly().propagated(Propagation::Fields(ChangedFields::Timed)),
+    Spec::write("HPEXPIREAT",   AtLeast(6), Keys::One(1), expiry::hpexpireat,   "Lets fields of a hash expire at a time in milliseconds since 1970.").fast().grows_slightly().propagated(Propagation::Fields(ChangedFields::Timed)),
+    Spec::write("HPERSIST",     AtLeast(5), Keys::One(1), expiry::hpersist,     "Keeps fields of a hash from expiring.").fast().propagated(Propagation::Fields(ChangedFields::Timed)),
     Spec::read ("HTTL",         AtLeast(5), Keys::One(1), expiry::httl,         "Returns the seconds until fields of a hash expire.").fast(),
     Spec::read ("HPTTL",        AtLeast(5), Keys::One(1), expiry::hpttl,        "Returns the milliseconds until fields of a hash expire.").fast(),
     Spec::read ("HEXPIRETIME",  AtLeast(5), Keys::One(1), expiry::hexpiretime,  "Returns when fields of a hash expire, in seconds since 1970.").fast(),
     Spec::read ("HPEXPIRETIME", AtLeast(5), Keys::One(1), expiry::hpexpiretime, "Returns when fields of a hash expire, in milliseconds since 1970.").fast(),
-    Spec::write("HGETEX",       AtLeast(5), Keys::One(1), combined::hgetex,     "Returns the values of fields and changes when they expire.").fast().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows_slightly(),
-    Spec::write("HSETEX",       AtLeast(6), Keys::One(1), combined::hsetex,     "Sets fields of a hash and when they expire, under conditions.").fast().denyoom().uses(&[KeySpecFlags::ADD]).converts(),
-    Spec::write("HGETDEL",      AtLeast(5), Keys::One(1), combined::hgetdel,    "Returns the values of fields and removes them.").fast().uses(&[KeySpecFlags::TAKE]),
+    Spec::write("HGETEX",       AtLeast(5), Keys::One(1), combined::hgetex,     "Returns the values of fields and changes when they expire.").fast().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows_slightly().propagated(Propagation::Fields(ChangedFields::Timed)),
+    Spec::write("HSETEX",       AtLeast(6), Keys::One(1), combined::hsetex,     "Sets fields of a hash and when they expire, under conditions.").fast().denyoom().uses(&[KeySpecFlags::ADD]).converts().propagated(Propagation::Fields(ChangedFields::Set)),
+    Spec::write("HGETDEL",      AtLeast(5), Keys::One(1), combined::hgetdel,    "Returns the values of fields and removes them.").fast().uses(&[KeySpecFlags::TAKE]).propagated(Propagation::Fields(ChangedFields::Timed)),
     // From the documentation of Redis 8.10: redis.io/docs/latest/commands/himport.
     Spec::container("HIMPORT",                                                  "Creates hashes whose fields were named beforehand."),
     Spec::session("HIMPORT|PREPARE",    AtLeast(4), SessionCommand::Fieldsets(FieldsetCommand::Prepare),    "Names the fields of hashes to come, for this session.").denyoom().tips(ON_ALL_SHARDS),

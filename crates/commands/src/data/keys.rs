@@ -22,7 +22,7 @@ use resp::{Arguments, Reply};
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult};
 use crate::node::server::NodeCommand;
-use crate::spec::{Arity::*, Flags, KeySpecFlags, Keys, Spec};
+use crate::spec::{Arity::*, DatabaseUse, Flags, KeySpecFlags, Keys, Propagation, ReplyMerge, Spec};
 
 const ALL: Keys = Keys::Range { first: 1, last: -1, step: 1 };
 const TWO: Keys = Keys::Range { first: 1, last: 2, step: 1 };
@@ -33,30 +33,30 @@ const SORTED_RO: Keys = Keys::OneAndFound { first: 1, find: sort::keys_of_sort_r
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::write("DEL",             AtLeast(2), ALL,          del,                 "Removes keys.").uses(&[KeySpecFlags::REMOVE]).tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
-    Spec::write("UNLINK",          AtLeast(2), ALL,          del,                 "Removes keys; what is big is freed later, as by DEL.").fast().uses(&[KeySpecFlags::REMOVE]).tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
-    Spec::read ("EXISTS",          AtLeast(2), ALL,          exists,              "Counts the keys that are there.").fast().uses(&[KeySpecFlags::INSPECT]).tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
-    Spec::read ("TOUCH",           AtLeast(2), ALL,          touch,               "Counts the keys that are there, as an access to each.").fast().uses(&[KeySpecFlags::INSPECT]).tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
+    Spec::write("DEL",             AtLeast(2), ALL,          del,                 "Removes keys.").uses(&[KeySpecFlags::REMOVE]).split(ReplyMerge::Sum).cheap().verbatim(),
+    Spec::write("UNLINK",          AtLeast(2), ALL,          del,                 "Removes keys; what is big is freed later, as by DEL.").fast().uses(&[KeySpecFlags::REMOVE]).split(ReplyMerge::Sum).cheap().verbatim(),
+    Spec::read ("EXISTS",          AtLeast(2), ALL,          exists,              "Counts the keys that are there.").fast().uses(&[KeySpecFlags::INSPECT]).split(ReplyMerge::Sum),
+    Spec::read ("TOUCH",           AtLeast(2), ALL,          touch,               "Counts the keys that are there, as an access to each.").fast().uses(&[KeySpecFlags::INSPECT]).split(ReplyMerge::Sum).flags(Flags::TOUCHES),
     Spec::read ("TYPE",            Exactly(2), Keys::One(1), value_type,          "Returns the type of the value at a key.").fast().uses(&[KeySpecFlags::INSPECT]),
-    Spec::write("RENAME",          Exactly(3), TWO,          rename,              "Renames a key, over what has the new name.").uses(&[KeySpecFlags::TAKE, KeySpecFlags::OVERWRITE]).grows_slightly(),
-    Spec::write("RENAMENX",        Exactly(3), TWO,          renamenx,            "Renames a key unless the new name is taken.").fast().uses(&[KeySpecFlags::TAKE, KeySpecFlags::CREATE]).grows_slightly(),
-    Spec::write("COPY",            AtLeast(3), TWO,          copy,                "Copies a value to another key.").denyoom().uses(&[KeySpecFlags::READ, KeySpecFlags::OVERWRITE]).grows(COPY_GROWTH),
-    Spec::write("MOVE",            Exactly(3), Keys::One(1), move_key,            "Moves a key to another database.").fast().uses(&[KeySpecFlags::READ_AND_CHANGE]),
-    Spec::write("EXPIRE",          AtLeast(3), Keys::One(1), expiry::expire,      "Lets a key expire after seconds.").fast().grows_slightly(),
-    Spec::write("PEXPIRE",         AtLeast(3), Keys::One(1), expiry::pexpire,     "Lets a key expire after milliseconds.").fast().grows_slightly(),
-    Spec::write("EXPIREAT",        AtLeast(3), Keys::One(1), expiry::expireat,    "Lets a key expire at a time in seconds since 1970.").fast().grows_slightly(),
-    Spec::write("PEXPIREAT",       AtLeast(3), Keys::One(1), expiry::pexpireat,   "Lets a key expire at a time in milliseconds since 1970.").fast().grows_slightly(),
-    Spec::write("PERSIST",         Exactly(2), Keys::One(1), expiry::persist,     "Keeps a key from expiring.").fast(),
+    Spec::write("RENAME",          Exactly(3), TWO,          rename,              "Renames a key, over what has the new name.").uses(&[KeySpecFlags::TAKE, KeySpecFlags::OVERWRITE]).grows_slightly().flags(Flags::MOVES_VALUE).verbatim(),
+    Spec::write("RENAMENX",        Exactly(3), TWO,          renamenx,            "Renames a key unless the new name is taken.").fast().uses(&[KeySpecFlags::TAKE, KeySpecFlags::CREATE]).grows_slightly().flags(Flags::MOVES_VALUE).verbatim(),
+    Spec::write("COPY",            AtLeast(3), TWO,          copy,                "Copies a value to another key.").denyoom().uses(&[KeySpecFlags::READ, KeySpecFlags::OVERWRITE]).grows(COPY_GROWTH).databases(DatabaseUse::TargetOption).verbatim(),
+    Spec::write("MOVE",            Exactly(3), Keys::One(1), move_key,            "Moves a key to another database.").fast().uses(&[KeySpecFlags::READ_AND_CHANGE]).databases(DatabaseUse::TargetArgument).flags(Flags::MOVES_VALUE).verbatim(),
+    Spec::write("EXPIRE",          AtLeast(3), Keys::One(1), expiry::expire,      "Lets a key expire after seconds.").fast().grows_slightly().cheap().propagated(Propagation::Expiry),
+    Spec::write("PEXPIRE",         AtLeast(3), Keys::One(1), expiry::pexpire,     "Lets a key expire after milliseconds.").fast().grows_slightly().cheap().propagated(Propagation::Expiry),
+    Spec::write("EXPIREAT",        AtLeast(3), Keys::One(1), expiry::expireat,    "Lets a key expire at a time in seconds since 1970.").fast().grows_slightly().propagated(Propagation::Expiry),
+    Spec::write("PEXPIREAT",       AtLeast(3), Keys::One(1), expiry::pexpireat,   "Lets a key expire at a time in milliseconds since 1970.").fast().grows_slightly().propagated(Propagation::Expiry),
+    Spec::write("PERSIST",         Exactly(2), Keys::One(1), expiry::persist,     "Keeps a key from expiring.").fast().propagated(Propagation::Expiry),
     Spec::read ("TTL",             Exactly(2), Keys::One(1), expiry::ttl,         "Returns the seconds until a key expires.").fast().tips(&["nondeterministic_output"]),
     Spec::read ("PTTL",            Exactly(2), Keys::One(1), expiry::pttl,        "Returns the milliseconds until a key expires.").fast().tips(&["nondeterministic_output"]),
     Spec::read ("EXPIRETIME",      Exactly(2), Keys::One(1), expiry::expiretime,  "Returns when a key expires, in seconds since 1970.").fast(),
     Spec::read ("PEXPIRETIME",     Exactly(2), Keys::One(1), expiry::pexpiretime, "Returns when a key expires, in milliseconds since 1970.").fast(),
-    Spec::read ("RANDOMKEY",       Exactly(1), Keys::None,   scan::randomkey,     "Returns some key.").tips(&["request_policy:all_shards", "response_policy:special", "nondeterministic_output"]),
-    Spec::read ("KEYS",            Exactly(2), Keys::None,   scan::keys,          "Returns the keys that match a pattern.").flags(Flags::DANGEROUS).tips(&["request_policy:all_shards", "nondeterministic_output_order"]),
-    Spec::read ("SCAN",            AtLeast(2), Keys::None,   scan::scan,          "Walks over the keys, step by step.").tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"]),
-    Spec::write("SORT",            AtLeast(2), SORTED,       sort::sort,          "Returns the elements of a collection in order, or stores them.").denyoom().flags(Flags::DANGEROUS.with(Flags::COLLECTIONS)).uses(&[KeySpecFlags::READ, KeySpecFlags::READ, KeySpecFlags::OVERWRITE]).grows(sort::GROWTH),
-    Spec::read ("SORT_RO",         AtLeast(2), SORTED_RO,    sort::sort_ro,       "Returns the elements of a collection in order.").flags(Flags::DANGEROUS.with(Flags::COLLECTIONS)).uses(&[KeySpecFlags::READ, KeySpecFlags::READ]).grows(sort::GROWTH),
-    Spec::read ("DUMP",            Exactly(2), Keys::One(1), transfer::dump,      "Returns a value as RESTORE takes it, here and in Redis.").tips(&["nondeterministic_output"]),
+    Spec::read ("RANDOMKEY",       Exactly(1), Keys::None,   scan::randomkey,     "Returns some key.").tips(&["nondeterministic_output"]).on_all_shards(ReplyMerge::Random),
+    Spec::read ("KEYS",            Exactly(2), Keys::None,   scan::keys,          "Returns the keys that match a pattern.").flags(Flags::DANGEROUS).tips(&["nondeterministic_output_order"]).on_all_shards(ReplyMerge::Join),
+    Spec::read ("SCAN",            AtLeast(2), Keys::None,   scan::scan,          "Walks over the keys, step by step.").tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"]).on_all_shards(ReplyMerge::Page),
+    Spec::write("SORT",            AtLeast(2), SORTED,       sort::sort,          "Returns the elements of a collection in order, or stores them.").denyoom().flags(Flags::DANGEROUS.with(Flags::COLLECTIONS)).uses(&[KeySpecFlags::READ, KeySpecFlags::READ, KeySpecFlags::OVERWRITE]).grows(sort::GROWTH).flags(Flags::KEY_PATTERNS).flags(Flags::STORES_OPTIONALLY),
+    Spec::read ("SORT_RO",         AtLeast(2), SORTED_RO,    sort::sort_ro,       "Returns the elements of a collection in order.").flags(Flags::DANGEROUS.with(Flags::COLLECTIONS)).uses(&[KeySpecFlags::READ, KeySpecFlags::READ]).grows(sort::GROWTH).flags(Flags::KEY_PATTERNS),
+    Spec::read ("DUMP",            Exactly(2), Keys::One(1), transfer::dump,      "Returns a value as RESTORE takes it, here and in Redis.").tips(&["nondeterministic_output"]).flags(Flags::DUMPS_VALUE),
     Spec::write("RESTORE",         AtLeast(4), Keys::One(1), transfer::restore,   "Creates a key from what DUMP has answered, here or in Redis.").denyoom().flags(Flags::DANGEROUS).uses(&[KeySpecFlags::OVERWRITE]).grows(transfer::GROWTH),
     Spec::node ("MIGRATE",         AtLeast(6), NodeCommand::Migrate,              "Moves keys to another server, or copies them there.").with_keys(MIGRATED).flags(Flags::WRITES.with(Flags::DANGEROUS)).uses(&[KeySpecFlags::TAKE, KeySpecFlags::TAKE.with(KeySpecFlags::INCOMPLETE)]).tips(&["nondeterministic_output"]),
     Spec::container("OBJECT", "About how values are kept."),
@@ -194,8 +194,8 @@ fn copy(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: 
 
 /// Returns the destination database of a MOVE or COPY call, if the call names one.
 pub fn target_database(spec: &Spec, arguments: Arguments<'_>) -> Option<u8> {
-    let mut target = arguments.get(2).filter(|_| spec.name == "MOVE");
-    if spec.name == "COPY" {
+    let mut target = arguments.get(2).filter(|_| spec.database_use == DatabaseUse::TargetArgument);
+    if spec.database_use == DatabaseUse::TargetOption {
         let mut options = arguments.iter().skip(3);
         // The last DB option wins.
         while options.any(|option| option.eq_ignore_ascii_case(b"DB")) {
@@ -207,7 +207,7 @@ pub fn target_database(spec: &Spec, arguments: Arguments<'_>) -> Option<u8> {
 
 /// The databases that a SWAPDB exchanges.
 pub fn swapped_databases(spec: &Spec, arguments: Arguments<'_>) -> Option<[u8; 2]> {
-    if spec.name != "SWAPDB" {
+    if spec.database_use != DatabaseUse::Swap {
         return None;
     }
     Some([parse_database(arguments.get(1)?)?, parse_database(arguments.get(2)?)?])

@@ -7,7 +7,7 @@ use crate::args::Args;
 use crate::data::scan::{ScanExtra, ScanOptions};
 use crate::error::{CommandError, CommandResult};
 use crate::growth_rules::{COPY_BYTES, SET_DIFFERENCE, SET_INTERSECTION, SET_MEMBER_BYTES, SET_UNION, TAKES_ELEMENTS};
-use crate::spec::{Arity::*, KeySpecFlags, Keys, Spec};
+use crate::spec::{AcrossShards, Arity::*, Flags, KeySpecFlags, Keys, Propagation, Spec};
 
 const ALL: Keys = Keys::Range { first: 1, last: -1, step: 1 };
 const FROM_TO: Keys = Keys::Range { first: 1, last: 2, step: 1 };
@@ -21,10 +21,10 @@ const DRAWN_BYTES_MAX: usize = 512 << 20;
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::write("SADD",        AtLeast(3), Keys::One(1), sadd,        "Adds members to a set.").fast().denyoom().uses(&[KeySpecFlags::ADD]).converts(),
-    Spec::write("SREM",        AtLeast(3), Keys::One(1), srem,        "Removes members from a set.").fast().uses(&[KeySpecFlags::DISCARD]),
-    Spec::write("SMOVE",       Exactly(4), FROM_TO,      smove,       "Moves a member to another set.").fast().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).grows_slightly().converts(),
-    Spec::write("SPOP",        AtLeast(2), Keys::One(1), spop,        "Removes and returns random members of a set.").fast().uses(&[KeySpecFlags::TAKE]).tips(&["nondeterministic_output"]).grows(TAKES_ELEMENTS),
+    Spec::write("SADD",        AtLeast(3), Keys::One(1), sadd,        "Adds members to a set.").fast().denyoom().uses(&[KeySpecFlags::ADD]).converts().cheap().verbatim(),
+    Spec::write("SREM",        AtLeast(3), Keys::One(1), srem,        "Removes members from a set.").fast().uses(&[KeySpecFlags::DISCARD]).cheap().verbatim(),
+    Spec::write("SMOVE",       Exactly(4), FROM_TO,      smove,       "Moves a member to another set.").fast().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).grows_slightly().converts().across_shards(AcrossShards::SetMove).verbatim(),
+    Spec::write("SPOP",        AtLeast(2), Keys::One(1), spop,        "Removes and returns random members of a set.").fast().uses(&[KeySpecFlags::TAKE]).tips(&["nondeterministic_output"]).grows(TAKES_ELEMENTS).flags(Flags::POPS_COUNT).propagated(Propagation::Members),
     Spec::read ("SMEMBERS",    Exactly(2), Keys::One(1), smembers,    "Returns the members of a set.").tips(&["nondeterministic_output_order"]),
     Spec::read ("SISMEMBER",   Exactly(3), Keys::One(1), sismember,   "Says whether a member is in a set.").fast().uses(&[KeySpecFlags::INSPECT]),
     Spec::read ("SMISMEMBER",  AtLeast(3), Keys::One(1), smismember,  "Says which of the members are in a set.").fast(),

@@ -14,7 +14,7 @@ use crate::data::scan::{ScanExtra, ScanOptions};
 use crate::data::sets::{DRAW_BYTES, Draws, check_drawn, positive, write_finished_scan};
 use crate::error::{CommandError, CommandResult};
 use crate::growth_rules::{COPY_BYTES, SORTED_DIFFERENCE, SORTED_INTERSECTION, SORTED_UNION, TAKES_ELEMENTS};
-use crate::spec::{Arity::*, KeySpecFlags, Keys, Spec};
+use crate::spec::{AcrossShards, Arity::*, Flags, KeySpecFlags, Keys, Propagation, Spec};
 
 const ONE: Keys = Keys::One(1);
 const COUNTED: Keys = Keys::Counted { count: 1, also: None };
@@ -28,9 +28,9 @@ const FROM_TO: Keys = Keys::Range { first: 1, last: 2, step: 1 };
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::write("ZADD",             AtLeast(4), ONE,     zadd,                    "Adds members to a sorted set, or changes their scores.").fast().denyoom().converts(),
-    Spec::write("ZINCRBY",          Exactly(4), ONE,     zincrby,                 "Adds to the score of a member.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).converts(),
-    Spec::write("ZREM",             AtLeast(3), ONE,     zrem,                    "Removes members from a sorted set.").fast().uses(&[KeySpecFlags::DISCARD]),
+    Spec::write("ZADD",             AtLeast(4), ONE,     zadd,                    "Adds members to a sorted set, or changes their scores.").fast().denyoom().converts().cheap().verbatim(),
+    Spec::write("ZINCRBY",          Exactly(4), ONE,     zincrby,                 "Adds to the score of a member.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).converts().verbatim(),
+    Spec::write("ZREM",             AtLeast(3), ONE,     zrem,                    "Removes members from a sorted set.").fast().uses(&[KeySpecFlags::DISCARD]).verbatim(),
     Spec::read ("ZCARD",            Exactly(2), ONE,     zcard,                   "Counts the members of a sorted set.").fast().uses(&[KeySpecFlags::INSPECT]),
     Spec::read ("ZSCORE",           Exactly(3), ONE,     zscore,                  "Returns the score of a member.").fast(),
     Spec::read ("ZMSCORE",          AtLeast(3), ONE,     zmscore,                 "Returns the scores of members.").fast(),
@@ -45,15 +45,15 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("ZRANGEBYLEX",      AtLeast(4), ONE,     range::zrangebylex,      "Returns members within a range of names."),
     Spec::read ("ZREVRANGEBYLEX",   AtLeast(4), ONE,     range::zrevrangebylex,   "As ZRANGEBYLEX, in reverse order."),
     Spec::write("ZRANGESTORE",      AtLeast(5), FROM_TO, range::zrangestore,      "Stores the members that ZRANGE would return.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(range::STORE_GROWTH),
-    Spec::write("ZREMRANGEBYRANK",  Exactly(4), ONE,     range::zremrangebyrank,  "Removes members within a range of ranks.").uses(&[KeySpecFlags::DISCARD]),
-    Spec::write("ZREMRANGEBYSCORE", Exactly(4), ONE,     range::zremrangebyscore, "Removes members within a range of scores.").uses(&[KeySpecFlags::DISCARD]),
-    Spec::write("ZREMRANGEBYLEX",   Exactly(4), ONE,     range::zremrangebylex,   "Removes members within a range of names.").uses(&[KeySpecFlags::DISCARD]),
-    Spec::write("ZPOPMIN",          AtLeast(2), ONE,     zpopmin,                 "Removes and returns members with the lowest scores.").fast().uses(&[KeySpecFlags::TAKE]).grows(TAKES_ELEMENTS),
-    Spec::write("ZPOPMAX",          AtLeast(2), ONE,     zpopmax,                 "Removes and returns members with the highest scores.").fast().uses(&[KeySpecFlags::TAKE]).grows(TAKES_ELEMENTS),
-    Spec::write("ZMPOP",            AtLeast(4), COUNTED, zmpop,                   "Pops members from the first sorted set that has any.").uses(&[KeySpecFlags::TAKE]).grows(TAKES_ELEMENTS),
-    Spec::write("BZPOPMIN",         AtLeast(3), ALL_BUT_LAST, waiting::bzpopmin,  "ZPOPMIN of the first sorted set that is there; waits for one.").fast().waits(waits(-1)).uses(&[KeySpecFlags::TAKE]),
-    Spec::write("BZPOPMAX",         AtLeast(3), ALL_BUT_LAST, waiting::bzpopmax,  "ZPOPMAX of the first sorted set that is there; waits for one.").fast().waits(waits(-1)).uses(&[KeySpecFlags::TAKE]),
-    Spec::write("BZMPOP",           AtLeast(5), Keys::Counted { count: 2, also: None }, waiting::bzmpop, "As ZMPOP; waits for a sorted set.").waits(waits(1)).uses(&[KeySpecFlags::TAKE]).grows(TAKES_ELEMENTS),
+    Spec::write("ZREMRANGEBYRANK",  Exactly(4), ONE,     range::zremrangebyrank,  "Removes members within a range of ranks.").uses(&[KeySpecFlags::DISCARD]).verbatim(),
+    Spec::write("ZREMRANGEBYSCORE", Exactly(4), ONE,     range::zremrangebyscore, "Removes members within a range of scores.").uses(&[KeySpecFlags::DISCARD]).verbatim(),
+    Spec::write("ZREMRANGEBYLEX",   Exactly(4), ONE,     range::zremrangebylex,   "Removes members within a range of names.").uses(&[KeySpecFlags::DISCARD]).verbatim(),
+    Spec::write("ZPOPMIN",          AtLeast(2), ONE,     zpopmin,                 "Removes and returns members with the lowest scores.").fast().uses(&[KeySpecFlags::TAKE]).grows(TAKES_ELEMENTS).flags(Flags::POPS_COUNT).verbatim(),
+    Spec::write("ZPOPMAX",          AtLeast(2), ONE,     zpopmax,                 "Removes and returns members with the highest scores.").fast().uses(&[KeySpecFlags::TAKE]).grows(TAKES_ELEMENTS).flags(Flags::POPS_COUNT).verbatim(),
+    Spec::write("ZMPOP",            AtLeast(4), COUNTED, zmpop,                   "Pops members from the first sorted set that has any.").uses(&[KeySpecFlags::TAKE]).grows(TAKES_ELEMENTS).across_shards(AcrossShards::FirstPop).flags(Flags::POPS_COUNT).propagated(Propagation::Popped("ZPOPMIN", Some(("MAX", "ZPOPMAX")))),
+    Spec::write("BZPOPMIN",         AtLeast(3), ALL_BUT_LAST, waiting::bzpopmin,  "ZPOPMIN of the first sorted set that is there; waits for one.").fast().waits(waits(-1)).uses(&[KeySpecFlags::TAKE]).across_shards(AcrossShards::FirstPop).propagated(Propagation::Popped("ZPOPMIN", None)),
+    Spec::write("BZPOPMAX",         AtLeast(3), ALL_BUT_LAST, waiting::bzpopmax,  "ZPOPMAX of the first sorted set that is there; waits for one.").fast().waits(waits(-1)).uses(&[KeySpecFlags::TAKE]).across_shards(AcrossShards::FirstPop).propagated(Propagation::Popped("ZPOPMAX", None)),
+    Spec::write("BZMPOP",           AtLeast(5), Keys::Counted { count: 2, also: None }, waiting::bzmpop, "As ZMPOP; waits for a sorted set.").waits(waits(1)).uses(&[KeySpecFlags::TAKE]).grows(TAKES_ELEMENTS).across_shards(AcrossShards::FirstPop).flags(Flags::POPS_COUNT).propagated(Propagation::Popped("ZPOPMIN", Some(("MAX", "ZPOPMAX")))),
     Spec::read ("ZRANDMEMBER",      AtLeast(2), ONE,     zrandmember,             "Returns random members of a sorted set.").tips(&["nondeterministic_output"]),
     Spec::read ("ZSCAN",            AtLeast(3), ONE,     zscan,                   "Walks over the members of a sorted set.").tips(&["nondeterministic_output"]),
     Spec::read ("ZUNION",           AtLeast(3), COUNTED, algebra::zunion,         "Returns the members that any sorted set has."),

@@ -19,7 +19,7 @@ use crate::args::Args;
 use crate::blocking::{TimeoutPosition, Waits};
 use crate::error::{CommandError, CommandResult, StreamError};
 use crate::growth_rules::TAKES_ELEMENTS;
-use crate::spec::{Arity::*, Flags, KeySpecFlags, Keys, Spec};
+use crate::spec::{AcrossShards, Arity::*, Flags, KeySpecFlags, Keys, Propagation, Spec, StreamChange};
 
 use delete::{xackdel, xdel, xdelex};
 pub(crate) use id::parse_id;
@@ -39,31 +39,31 @@ const HELP: Flags = Flags::LOADING.with(Flags::STALE);
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::write("XADD",       AtLeast(5), Keys::One(1), xadd,       "Adds a stream entry. Creates the stream.").fast().denyoom().tips(NONDETERMINISTIC),
-    Spec::write("XTRIM",      AtLeast(4), Keys::One(1), xtrim,      "Removes stream entries from the front of a stream.").uses(&[KeySpecFlags::DISCARD]).tips(NONDETERMINISTIC),
-    Spec::write("XDEL",       AtLeast(3), Keys::One(1), xdel,       "Removes stream entries and returns how many they were.").fast().uses(&[KeySpecFlags::DISCARD]),
+    Spec::write("XADD",       AtLeast(5), Keys::One(1), xadd,       "Adds a stream entry. Creates the stream.").fast().denyoom().tips(NONDETERMINISTIC).flags(Flags::PUSHES_ARGUMENTS).propagated(Propagation::Stream(StreamChange::Add)),
+    Spec::write("XTRIM",      AtLeast(4), Keys::One(1), xtrim,      "Removes stream entries from the front of a stream.").uses(&[KeySpecFlags::DISCARD]).tips(NONDETERMINISTIC).propagated(Propagation::Stream(StreamChange::Trim)),
+    Spec::write("XDEL",       AtLeast(3), Keys::One(1), xdel,       "Removes stream entries and returns how many they were.").fast().uses(&[KeySpecFlags::DISCARD]).verbatim(),
     Spec::write("XDELEX",     AtLeast(5), Keys::One(1), xdelex,     "Removes stream entries as far as no group needs them.").fast().uses(&[KeySpecFlags::DISCARD]),
     Spec::write("XACKDEL",    AtLeast(6), Keys::One(1), xackdel,    "Acknowledges stream entries and removes them as far as no group needs them.").fast().uses(&[KeySpecFlags::DISCARD]),
     Spec::write("XCFGSET",    AtLeast(2), Keys::One(1), xcfgset,    "Sets how much a stream remembers of producers with ids of their own.").fast(),
     Spec::write("XIDMPRECORD", Exactly(5), Keys::One(1), xidmprecord, "Remembers under which id of its own a producer has added a stream entry.").fast().denyoom(),
-    Spec::write("XSETID",     AtLeast(3), Keys::One(1), xsetid,     "Sets the last id of a stream.").fast().denyoom(),
+    Spec::write("XSETID",     AtLeast(3), Keys::One(1), xsetid,     "Sets the last id of a stream.").fast().denyoom().propagated(Propagation::First(3)),
     Spec::read ("XLEN",       Exactly(2), Keys::One(1), xlen,       "Returns the number of stream entries.").fast().uses(&[KeySpecFlags::INSPECT]),
     Spec::read ("XRANGE",     AtLeast(4), Keys::One(1), xrange,     "Returns the stream entries between two ids."),
     Spec::read ("XREVRANGE",  AtLeast(4), Keys::One(1), xrevrange,  "Returns the stream entries between two ids, the last one first."),
-    Spec::read ("XREAD",      AtLeast(4), READ,         xread,      "Returns the stream entries of several streams behind an id of each.").waits(WAITS),
-    Spec::write("XREADGROUP", AtLeast(7), READ_GROUP,   xreadgroup, "Gives new or pending stream entries to a consumer of a group.").waits(Waits { has_reply: Some(read::has_reply), ..WAITS }).uses(&[KeySpecFlags::READ]).grows(read::GROWTH),
-    Spec::write("XACK",       AtLeast(4), Keys::One(1), xack,       "Acknowledges stream entries and returns how many were pending.").fast(),
+    Spec::read ("XREAD",      AtLeast(4), READ,         xread,      "Returns the stream entries of several streams behind an id of each.").waits(WAITS).across_shards(AcrossShards::StreamRead),
+    Spec::write("XREADGROUP", AtLeast(7), READ_GROUP,   xreadgroup, "Gives new or pending stream entries to a consumer of a group.").waits(Waits { has_reply: Some(read::has_reply), ..WAITS }).uses(&[KeySpecFlags::READ]).grows(read::GROWTH).across_shards(AcrossShards::StreamRead).flags(Flags::LIMITS_WORK).propagated(Propagation::Stream(StreamChange::ReadGroup)),
+    Spec::write("XACK",       AtLeast(4), Keys::One(1), xack,       "Acknowledges stream entries and returns how many were pending.").fast().verbatim(),
     Spec::write("XNACK",      AtLeast(7), Keys::One(1), xnack,      "Releases pending stream entries, for others to claim at once.").fast().grows_slightly(),
     Spec::read ("XPENDING",   AtLeast(3), Keys::One(1), xpending,   "Returns what a group was given and has not acknowledged.").tips(NONDETERMINISTIC),
-    Spec::write("XCLAIM",     AtLeast(6), Keys::One(1), xclaim,     "Gives pending stream entries to another consumer.").fast().tips(NONDETERMINISTIC).grows_slightly(),
-    Spec::write("XAUTOCLAIM", AtLeast(6), Keys::One(1), xautoclaim, "Gives what has been pending for long to another consumer.").fast().uses(&[KeySpecFlags::DISCARD]).tips(NONDETERMINISTIC).grows(TAKES_ELEMENTS).grows_slightly(),
+    Spec::write("XCLAIM",     AtLeast(6), Keys::One(1), xclaim,     "Gives pending stream entries to another consumer.").fast().tips(NONDETERMINISTIC).grows_slightly().propagated(Propagation::Stream(StreamChange::Claim)),
+    Spec::write("XAUTOCLAIM", AtLeast(6), Keys::One(1), xautoclaim, "Gives what has been pending for long to another consumer.").fast().uses(&[KeySpecFlags::DISCARD]).tips(NONDETERMINISTIC).grows(TAKES_ELEMENTS).grows_slightly().propagated(Propagation::Stream(StreamChange::AutoClaim)),
 
     Spec::container("XGROUP", "Groups of consumers."),
-    Spec::write("XGROUP|CREATE",         AtLeast(5), Keys::One(2), groups::create,          "Creates a group.").denyoom().uses(&[KeySpecFlags::ADD]),
-    Spec::write("XGROUP|CREATECONSUMER", Exactly(5), Keys::One(2), groups::create_consumer, "Creates a consumer of a group.").denyoom().uses(&[KeySpecFlags::ADD]),
-    Spec::write("XGROUP|DELCONSUMER",    Exactly(5), Keys::One(2), groups::delete_consumer, "Removes a consumer and returns how much it had pending.").uses(&[KeySpecFlags::DISCARD]),
-    Spec::write("XGROUP|DESTROY",        Exactly(4), Keys::One(2), groups::destroy,         "Removes a group.").uses(&[KeySpecFlags::DISCARD]),
-    Spec::write("XGROUP|SETID",          AtLeast(5), Keys::One(2), groups::set_id,          "Sets the last id that a group was given."),
+    Spec::write("XGROUP|CREATE",         AtLeast(5), Keys::One(2), groups::create,          "Creates a group.").denyoom().uses(&[KeySpecFlags::ADD]).propagated(Propagation::Stream(StreamChange::CreateGroup)),
+    Spec::write("XGROUP|CREATECONSUMER", Exactly(5), Keys::One(2), groups::create_consumer, "Creates a consumer of a group.").denyoom().uses(&[KeySpecFlags::ADD]).verbatim(),
+    Spec::write("XGROUP|DELCONSUMER",    Exactly(5), Keys::One(2), groups::delete_consumer, "Removes a consumer and returns how much it had pending.").uses(&[KeySpecFlags::DISCARD]).verbatim(),
+    Spec::write("XGROUP|DESTROY",        Exactly(4), Keys::One(2), groups::destroy,         "Removes a group.").uses(&[KeySpecFlags::DISCARD]).verbatim(),
+    Spec::write("XGROUP|SETID",          AtLeast(5), Keys::One(2), groups::set_id,          "Sets the last id that a group was given.").propagated(Propagation::First(5)),
     Spec::read ("XGROUP|HELP",           Exactly(2), Keys::None,   groups::help,            "Lists the subcommands.").flags(HELP),
 
     Spec::container("XINFO", "What there is to know of a stream."),

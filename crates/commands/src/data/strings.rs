@@ -14,7 +14,7 @@ use resp::Reply;
 use crate::args::Args;
 use crate::error::{CommandResult, StringError};
 use crate::growth_rules::DECIMAL;
-use crate::spec::{Arity::*, KeySpecFlags, Keys, Spec};
+use crate::spec::{AcrossShards, Arity::*, KeySpecFlags, Keys, Propagation, ReplyMerge, Spec};
 
 const ALL: Keys = Keys::Range { first: 1, last: -1, step: 1 };
 const PAIRS: Keys = Keys::Range { first: 1, last: -1, step: 2 };
@@ -22,26 +22,26 @@ const PAIRS: Keys = Keys::Range { first: 1, last: -1, step: 2 };
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("GET",         Exactly(2), Keys::One(1), get,             "Returns the string at a key.").fast(),
-    Spec::write("SET",         AtLeast(3), Keys::One(1), set::set,        "Sets a key to a string, whatever was there.").denyoom().variable_use(&[KeySpecFlags::READ_AND_CHANGE.with(KeySpecFlags::VARIABLE)], set::key_use),
-    Spec::write("SETNX",       Exactly(3), Keys::One(1), set::setnx,      "Sets a key to a string unless it is there.").fast().denyoom().uses(&[KeySpecFlags::CREATE]),
-    Spec::write("SETEX",       Exactly(4), Keys::One(1), set::setex,      "Sets a key to a string that expires after seconds.").denyoom().uses(&[KeySpecFlags::OVERWRITE]),
-    Spec::write("PSETEX",      Exactly(4), Keys::One(1), set::psetex,     "Sets a key to a string that expires after milliseconds.").denyoom().uses(&[KeySpecFlags::OVERWRITE]),
+    Spec::write("SET",         AtLeast(3), Keys::One(1), set::set,        "Sets a key to a string, whatever was there.").denyoom().variable_use(&[KeySpecFlags::READ_AND_CHANGE.with(KeySpecFlags::VARIABLE)], set::key_use).cheap_if(set::ignores_old_value),
+    Spec::write("SETNX",       Exactly(3), Keys::One(1), set::setnx,      "Sets a key to a string unless it is there.").fast().denyoom().uses(&[KeySpecFlags::CREATE]).cheap(),
+    Spec::write("SETEX",       Exactly(4), Keys::One(1), set::setex,      "Sets a key to a string that expires after seconds.").denyoom().uses(&[KeySpecFlags::OVERWRITE]).cheap(),
+    Spec::write("PSETEX",      Exactly(4), Keys::One(1), set::psetex,     "Sets a key to a string that expires after milliseconds.").denyoom().uses(&[KeySpecFlags::OVERWRITE]).cheap(),
     Spec::write("GETSET",      Exactly(3), Keys::One(1), set::getset,     "Sets a key to a string and returns the one before.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
-    Spec::write("GETEX",       AtLeast(2), Keys::One(1), set::getex,      "Returns the string at a key and changes when it expires.").fast().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows_slightly(),
+    Spec::write("GETEX",       AtLeast(2), Keys::One(1), set::getex,      "Returns the string at a key and changes when it expires.").fast().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows_slightly().propagated(Propagation::Expiry),
     Spec::write("GETDEL",      Exactly(2), Keys::One(1), getdel,          "Returns the string at a key and removes the key.").fast().uses(&[KeySpecFlags::TAKE]),
-    Spec::read ("MGET",        AtLeast(2), ALL,          several::mget,          "Returns the strings at keys.").fast().tips(&["request_policy:multi_shard"]),
-    Spec::write("MSET",        AtLeast(3), PAIRS,        several::mset,          "Sets keys to strings.").denyoom().uses(&[KeySpecFlags::OVERWRITE]).tips(&["request_policy:multi_shard", "response_policy:all_succeeded"]),
-    Spec::write("MSETNX",      AtLeast(3), PAIRS,        several::msetnx,        "Sets keys to strings unless one of them is there.").denyoom().uses(&[KeySpecFlags::CREATE]),
-    Spec::write("MSETEX",      AtLeast(4), Keys::CountedPairs(1), several::msetex, "Sets keys to strings, with conditions and deadlines.").denyoom().uses(&[KeySpecFlags::OVERWRITE]).tips(&["request_policy:multi_shard", "response_policy:all_succeeded"]),
-    Spec::write("APPEND",      Exactly(3), Keys::One(1), append,          "Adds bytes at the end of a string.").fast().denyoom().uses(&[KeySpecFlags::ADD]),
+    Spec::read ("MGET",        AtLeast(2), ALL,          several::mget,          "Returns the strings at keys.").fast().split(ReplyMerge::KeyOrder),
+    Spec::write("MSET",        AtLeast(3), PAIRS,        several::mset,          "Sets keys to strings.").denyoom().uses(&[KeySpecFlags::OVERWRITE]).split(ReplyMerge::Last).cheap(),
+    Spec::write("MSETNX",      AtLeast(3), PAIRS,        several::msetnx,        "Sets keys to strings unless one of them is there.").denyoom().uses(&[KeySpecFlags::CREATE]).across_shards(AcrossShards::SplitIfAllSucceed),
+    Spec::write("MSETEX",      AtLeast(4), Keys::CountedPairs(1), several::msetex, "Sets keys to strings, with conditions and deadlines.").denyoom().uses(&[KeySpecFlags::OVERWRITE]).tips(&["request_policy:multi_shard", "response_policy:all_succeeded"]).across_shards(AcrossShards::SplitIfAllSucceed),
+    Spec::write("APPEND",      Exactly(3), Keys::One(1), append,          "Adds bytes at the end of a string.").fast().denyoom().uses(&[KeySpecFlags::ADD]).verbatim(),
     Spec::read ("STRLEN",      Exactly(2), Keys::One(1), strlen,          "Returns the length of a string.").fast().uses(&[KeySpecFlags::INSPECT]),
     Spec::read ("GETRANGE",    Exactly(4), Keys::One(1), getrange,        "Returns a part of a string."),
     Spec::read ("SUBSTR",      Exactly(4), Keys::One(1), getrange,        "Returns a part of a string, as GETRANGE does."),
-    Spec::write("SETRANGE",    Exactly(4), Keys::One(1), setrange,        "Writes over a part of a string.").denyoom().grows(SETRANGE_GROWTH),
-    Spec::write("INCR",        Exactly(2), Keys::One(1), counter::incr,   "Adds one to the integer at a key.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
-    Spec::write("DECR",        Exactly(2), Keys::One(1), counter::decr,   "Takes one from the integer at a key.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
-    Spec::write("INCRBY",      Exactly(3), Keys::One(1), counter::incrby, "Adds to the integer at a key.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
-    Spec::write("DECRBY",      Exactly(3), Keys::One(1), counter::decrby, "Takes from the integer at a key.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
+    Spec::write("SETRANGE",    Exactly(4), Keys::One(1), setrange,        "Writes over a part of a string.").denyoom().grows(SETRANGE_GROWTH).verbatim(),
+    Spec::write("INCR",        Exactly(2), Keys::One(1), counter::incr,   "Adds one to the integer at a key.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).cheap().verbatim(),
+    Spec::write("DECR",        Exactly(2), Keys::One(1), counter::decr,   "Takes one from the integer at a key.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).cheap().verbatim(),
+    Spec::write("INCRBY",      Exactly(3), Keys::One(1), counter::incrby, "Adds to the integer at a key.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).cheap().verbatim(),
+    Spec::write("DECRBY",      Exactly(3), Keys::One(1), counter::decrby, "Takes from the integer at a key.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).cheap().verbatim(),
     Spec::write("INCRBYFLOAT", Exactly(3), Keys::One(1), counter::incrbyfloat, "Adds to the number at a key.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows(DECIMAL),
     Spec::write("INCREX",      AtLeast(2), Keys::One(1), increx::increx, "Adds to the number at a key within bounds, and changes when it expires.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows(DECIMAL),
     Spec::read ("DIGEST",      Exactly(2), Keys::One(1), comparison::digest, "Returns a digest of the string at a key.").fast(),

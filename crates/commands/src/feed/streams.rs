@@ -10,9 +10,27 @@ use resp::{Arguments, Value};
 
 use super::{Change, FeedEncoder, quiet};
 use crate::data::streams::parse_id;
+use crate::spec::StreamChange;
 
 /// Each XCLAIM repeats the names of its key, group and consumer. Beyond this total, the whole value is propagated.
 const NAMES_BYTES_MAX: usize = 256 << 20;
+
+/// Propagates a change of a stream. Returns `false` if the values of the changed keys must be propagated instead.
+pub(super) fn propagate(
+    kind: StreamChange,
+    encoder: &mut FeedEncoder,
+    keyspace: &Keyspace,
+    change: &Change<'_>,
+) -> bool {
+    match kind {
+        StreamChange::CreateGroup => create_group(encoder, keyspace, change),
+        StreamChange::Add => add(encoder, keyspace, change),
+        StreamChange::Trim => trim(encoder, keyspace, change),
+        StreamChange::ReadGroup => read_group(encoder, keyspace, change),
+        StreamChange::Claim => claim(encoder, keyspace, change),
+        StreamChange::AutoClaim => auto_claim(encoder, keyspace, change),
+    }
+}
 
 fn is(arguments: Arguments<'_>, position: usize, word: &[u8]) -> bool {
     arguments.get(position).is_some_and(|found| found.eq_ignore_ascii_case(word))
@@ -23,7 +41,7 @@ fn has(arguments: Arguments<'_>, words: &[&[u8]]) -> bool {
 }
 
 /// Propagates `XADD key [NOMKSTREAM] [KEEPREF] [IDMP ... | IDMPAUTO ...] [MAXLEN | MINID ...] id field value ...`.
-pub(super) fn add(encoder: &mut FeedEncoder, keyspace: &Keyspace, change: &Change<'_>) -> bool {
+fn add(encoder: &mut FeedEncoder, keyspace: &Keyspace, change: &Change<'_>) -> bool {
     let (arguments, mut at, mut is_trimmed) = (change.arguments, 2, false);
     let (is_v2, mut is_idempotent) = (change.context.semantics == Semantics::V2, false);
     loop {
@@ -80,7 +98,7 @@ fn propagate_position(encoder: &mut FeedEncoder, keyspace: &Keyspace, change: &C
 }
 
 /// Propagates a trim. Returns `false` for DELREF and ACKED, whose effect depends on the references of consumer groups.
-pub(super) fn trim(encoder: &mut FeedEncoder, keyspace: &Keyspace, change: &Change<'_>) -> bool {
+fn trim(encoder: &mut FeedEncoder, keyspace: &Keyspace, change: &Change<'_>) -> bool {
     !has(change.arguments, &[b"DELREF", b"ACKED"]) && trim_to_length(encoder, keyspace, change)
 }
 
@@ -96,7 +114,7 @@ fn trim_to_length(encoder: &mut FeedEncoder, keyspace: &Keyspace, change: &Chang
 
 /// Propagates `XGROUP CREATE key group id [MKSTREAM] [ENTRIESREAD count]` under [`Semantics::V1`], which leaves out
 /// ENTRIESREAD.
-pub(super) fn create_group(encoder: &mut FeedEncoder, _: &Keyspace, change: &Change<'_>) -> bool {
+fn create_group(encoder: &mut FeedEncoder, _: &Keyspace, change: &Change<'_>) -> bool {
     let arguments = change.arguments;
     let makes = arguments.iter().skip(5).find(|word| word.eq_ignore_ascii_case(b"MKSTREAM"));
     encoder.push(change.context.database, arguments.between(0..5).chain(makes).collect::<Vec<_>>());
@@ -104,7 +122,7 @@ pub(super) fn create_group(encoder: &mut FeedEncoder, _: &Keyspace, change: &Cha
 }
 
 /// Propagates `XREADGROUP GROUP group consumer [COUNT count] [BLOCK ms] [NOACK] STREAMS key ... id ...`.
-pub(super) fn read_group(encoder: &mut FeedEncoder, keyspace: &Keyspace, change: &Change<'_>) -> bool {
+fn read_group(encoder: &mut FeedEncoder, keyspace: &Keyspace, change: &Change<'_>) -> bool {
     let arguments = change.arguments;
     let Some(positions) = change.spec.keys(arguments) else { return false };
     let (first, count) = (positions.next, positions.count());
@@ -177,14 +195,14 @@ fn ids_in(entries: &Value) -> Vec<StreamId> {
 }
 
 /// Propagates `XCLAIM key group consumer min-idle id ... [options]`.
-pub(super) fn claim(encoder: &mut FeedEncoder, keyspace: &Keyspace, change: &Change<'_>) -> bool {
+fn claim(encoder: &mut FeedEncoder, keyspace: &Keyspace, change: &Change<'_>) -> bool {
     let ids = change.arguments.iter().skip(5).map_while(|word| parse_id(word, 0).ok()).collect::<Vec<_>>();
     propagate_claimed(encoder, keyspace, change, &ids)
 }
 
 /// Propagates `XAUTOCLAIM key group consumer min-idle start ...`. Its reply names the claimed entries and the deleted
 /// ones.
-pub(super) fn auto_claim(encoder: &mut FeedEncoder, keyspace: &Keyspace, change: &Change<'_>) -> bool {
+fn auto_claim(encoder: &mut FeedEncoder, keyspace: &Keyspace, change: &Change<'_>) -> bool {
     let Some(reply) = change.reply_value() else { return false };
     let lists = reply.as_array().unwrap_or_default().iter().skip(1);
     let ids = lists.flat_map(ids_in).collect::<Vec<_>>();

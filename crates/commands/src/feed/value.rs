@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use keyspace::{Collection, Context, Keyspace, Semantics, StringRef, Timed, TouchedKey, Value, format_double};
 
-use super::{Change, FeedEncoder, Fields, quiet};
+use super::{Change, ChangedFields, FeedEncoder, quiet};
 
 /// A large collection is propagated as several commands. Each has at most this many elements.
 const ELEMENTS_MAX: usize = 1000;
@@ -105,7 +105,7 @@ impl FeedEncoder {
     }
 
     /// Propagates the current state of the fields that a command names.
-    pub(super) fn propagate_fields(&mut self, keyspace: &Keyspace, change: &Change<'_>, fields: Fields) {
+    pub(super) fn propagate_fields(&mut self, keyspace: &Keyspace, change: &Change<'_>, fields: ChangedFields) {
         let (context, key) = (quiet(change.context, change.context.database), change.key());
         let Ok(Some(hash)) = keyspace.read_hash(&context, key) else {
             return self.push(context.database, [b"DEL", key]);
@@ -116,12 +116,13 @@ impl FeedEncoder {
         let keyword_at = || arguments.iter().skip(from).position(|word| word.eq_ignore_ascii_case(b"FIELDS"));
         let behind = || keyword_at().map_or(1, |at| from + at) + 2;
         let (first, step) = match fields {
-            Fields::One => (2, usize::MAX),
-            Fields::Timed => (behind(), 1),
-            Fields::Set => (behind(), 2),
+            ChangedFields::One => (2, usize::MAX),
+            ChangedFields::Timed => (behind(), 1),
+            ChangedFields::Set => (behind(), 2),
         };
         let (mut set, mut gone, mut left) = (vec![&b"HSET"[..], key], vec![&b"HDEL"[..], key], Vec::new());
-        let mut seen = (matches!(fields, Fields::Set) && change.context.semantics == Semantics::V2).then(BTreeSet::new);
+        let mut seen =
+            (matches!(fields, ChangedFields::Set) && change.context.semantics == Semantics::V2).then(BTreeSet::new);
         for field in arguments
             .iter()
             .skip(first)
@@ -132,11 +133,11 @@ impl FeedEncoder {
                 gone.push(field);
                 continue;
             };
-            if !matches!(fields, Fields::Timed) {
+            if !matches!(fields, ChangedFields::Timed) {
                 set.extend([field, found.value]);
             }
             // The HSET above removes a field's TTL, so the TTL must be sent again.
-            if found.expires_at_ms.is_some() || matches!(fields, Fields::Timed) {
+            if found.expires_at_ms.is_some() || matches!(fields, ChangedFields::Timed) {
                 left.push(found);
             }
         }

@@ -8,7 +8,7 @@ use sha1::{Digest as _, Sha1};
 
 use crate::args::Args;
 use crate::error::CommandError;
-use crate::spec::{Arity::*, Flags, KeySpecFlags, Keys, Spec};
+use crate::spec::{Arity::*, Flags, KeySpecFlags, Keys, ReplyMerge, Spec};
 
 /// A command about scripts or functions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,11 +174,12 @@ pub(crate) const COMMANDS: &[Spec] = &[
     run("FCALL_RO",   ScriptName::Function, true,  "Calls a function that only reads."),
 
     Spec::container("SCRIPT", "About scripts."),
-    Spec::script("SCRIPT|LOAD",   Exactly(3), ScriptCommand::Load,   "Makes a script known, and returns its SHA-1.").flags(TABLE).tips(ALL_NODES),
-    Spec::script("SCRIPT|FLUSH",  AtLeast(2), ScriptCommand::Flush,  "Forgets all scripts.").flags(TABLE).tips(ALL_NODES),
-    Spec::script("SCRIPT|EXISTS", AtLeast(3), ScriptCommand::Exists, "Tells which scripts the server knows.").flags(TABLE).tips(ALL_KNOW),
-    Spec::script("SCRIPT|SHOW",   Exactly(3), ScriptCommand::Show,   "Returns a script by its SHA-1.").flags(TABLE),
-    Spec::script("SCRIPT|KILL",   Exactly(2), ScriptCommand::Kill,   "Ends the running script, and undoes its writes.").flags(KILLS).tips(ONE_SHARD),
+    Spec::script("SCRIPT|LOAD",   Exactly(3), ScriptCommand::Load,   "Makes a script known, and returns its SHA-1.").flags(TABLE).tips(ALL_NODES).on_all_shards(ReplyMerge::Last),
+    Spec::script("SCRIPT|FLUSH",  AtLeast(2), ScriptCommand::Flush,  "Forgets all scripts.").flags(TABLE).tips(ALL_NODES).on_all_shards(ReplyMerge::Last),
+    // The proxy's EVALSHA finds a script that any shard has cached.
+    Spec::script("SCRIPT|EXISTS", AtLeast(3), ScriptCommand::Exists, "Tells which scripts the server knows.").flags(TABLE).tips(ALL_KNOW).on_all_shards(ReplyMerge::Greatest),
+    Spec::script("SCRIPT|SHOW",   Exactly(3), ScriptCommand::Show,   "Returns a script by its SHA-1.").flags(TABLE).on_all_shards(ReplyMerge::AnySuccess),
+    Spec::script("SCRIPT|KILL",   Exactly(2), ScriptCommand::Kill,   "Ends the running script, and undoes its writes.").flags(KILLS).tips(ONE_SHARD).on_all_shards(ReplyMerge::AnySuccess),
     Spec::script("SCRIPT|DEBUG",  AtLeast(3), ScriptCommand::Debug,  "Sets how the next scripts are debugged.").flags(Flags::NOSCRIPT),
     Spec::script("SCRIPT|HELP",   Exactly(2), ScriptCommand::Help,   "Lists the subcommands.").flags(ALWAYS),
 
@@ -190,7 +191,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::script("FUNCTION|LIST",    AtLeast(2), ScriptCommand::FunctionList,    "Lists the libraries.").flags(Flags::NOSCRIPT).tips(&["nondeterministic_output_order"]),
     Spec::script("FUNCTION|DUMP",    Exactly(2), ScriptCommand::FunctionDump,    "Returns all libraries as bytes for RESTORE.").flags(Flags::NOSCRIPT),
     Spec::script("FUNCTION|STATS",   Exactly(2), ScriptCommand::FunctionStats,   "Returns what is running, and counts of libraries and functions.").flags(KILLS).tips(ANYWHERE),
-    Spec::script("FUNCTION|KILL",    Exactly(2), ScriptCommand::FunctionKill,    "Ends the running function, and undoes its writes.").flags(KILLS).tips(ONE_SHARD),
+    Spec::script("FUNCTION|KILL",    Exactly(2), ScriptCommand::FunctionKill,    "Ends the running function, and undoes its writes.").flags(KILLS).tips(ONE_SHARD).on_all_shards(ReplyMerge::AnySuccess),
     Spec::script("FUNCTION|HELP",    Exactly(2), ScriptCommand::FunctionHelp,    "Lists the subcommands.").flags(ALWAYS),
 ];
 

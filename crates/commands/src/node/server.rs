@@ -4,7 +4,7 @@ use crate::node::acl::AclCommand;
 use crate::node::admin::AdminCommand;
 use crate::node::observe::ObserveCommand;
 use crate::node::shard_copy::ShardCopyCommand;
-use crate::spec::{Arity::*, Flags, Spec};
+use crate::spec::{Arity::*, Flags, ReplyMerge, Spec};
 
 /// A command about this process. `frontend` matches it exhaustively.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -236,7 +236,8 @@ pub(crate) const COMMANDS: &[Spec] = &[
         .flags(READY)
         .tips(NONDETERMINISTIC),
     Spec::node("SAVE", Exactly(1), NodeCommand::Save, "Writes the data to dbfilename and waits for that.")
-        .flags(SAVING.with(Flags::NO_MULTI)),
+        .flags(SAVING.with(Flags::NO_MULTI))
+        .on_all_shards(ReplyMerge::Last),
     Spec::node(
         "BGREWRITEAOF",
         Exactly(1),
@@ -245,20 +246,24 @@ pub(crate) const COMMANDS: &[Spec] = &[
     )
     .flags(SAVING),
     Spec::node("BGSAVE", AtLeast(1), NodeCommand::BackgroundSave, "Begins to write the data to dbfilename.")
-        .flags(SAVING),
+        .flags(SAVING)
+        .on_all_shards(ReplyMerge::Last),
     Spec::node("LASTSAVE", Exactly(1), NodeCommand::LastSave, "Returns when dbfilename was written last.")
         .flags(OPERATORS)
-        .tips(NONDETERMINISTIC),
+        .tips(NONDETERMINISTIC)
+        .on_all_shards(ReplyMerge::Least),
     Spec::container("DEBUG", "For tests of the server.").flags(ADMIN),
     Spec::node("DEBUG|SLEEP", Exactly(3), NodeCommand::DebugSleep, "Holds this node's apply thread for some seconds.")
-        .flags(ADMIN),
+        .flags(ADMIN)
+        .flags(Flags::DEBUG),
     Spec::node(
         "DEBUG|SET-LOCAL",
         Exactly(4),
         NodeCommand::DebugSetLocal,
         "Sets a string on this replica only, so that it differs.",
     )
-    .flags(ADMIN.with(Flags::NO_MULTI)),
+    .flags(ADMIN.with(Flags::NO_MULTI))
+    .flags(Flags::DEBUG),
     Spec::node("SHUTDOWN", AtLeast(1), NodeCommand::Shutdown, "Stops the node.")
         .flags(ADMIN.with(Flags::NO_MULTI).with(Flags::ALLOW_BUSY)),
 ];

@@ -201,8 +201,8 @@ impl Spec {
         let categories = self.categories();
         reply.set(categories.len());
         categories.iter().for_each(|category| reply.simple(category));
-        reply.set(self.tips.len());
-        self.tips.iter().for_each(|tip| reply.bulk(tip));
+        reply.set(self.all_tips().count());
+        self.all_tips().for_each(|tip| reply.bulk(tip));
         self.write_key_specs(reply);
         let rows: Vec<_> = subcommands(self).collect();
         reply.array(rows.len());

@@ -2,7 +2,7 @@
 
 use module_api::{Command, Family, Module, Packaging};
 
-use super::{Arity, Flags, Handler, KeySpecFlags, Keys, Reader, Spec, Writer};
+use super::{Arity, Flags, Handler, KeySpecFlags, Keys, Propagation, Reader, Spec, Writer};
 use crate::NodeCommand;
 
 /// Where the row of a module's command comes from.
@@ -65,9 +65,11 @@ impl Spec {
         let flags = if command.is_fast { flags.with(Flags::FAST) } else { flags };
         let flags = if command.is_dangerous { flags.with(Flags::DANGEROUS) } else { flags };
         let flags = if is_core { flags } else { flags.with(Flags::MODULE) };
+        let flags = if command.limits_work { flags.with(Flags::LIMITS_WORK) } else { flags };
+        let propagation = command.rewrite.map_or(Propagation::Verbatim, Propagation::Rewritten);
         let origin = Some(Origin { module, family, command });
         let row = Self::new(command.name, arity, keys, handler, command.summary);
-        let Command { growth, grows_slightly, scans_value, .. } = *command;
-        Self { flags, key_uses, origin, growth, grows_slightly, scans_value, ..row }
+        let Command { growth, grows_slightly, scans_value, across_shards, .. } = *command;
+        Self { flags, key_uses, origin, growth, grows_slightly, scans_value, across_shards, propagation, ..row }
     }
 }

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use resp::{Protocol, Reply};
 use shard::{Marker, NOREPLICAS, READONLY, UNCERTAIN};
 
-use super::merge::each;
 use crate::error_reply::MASTERDOWN;
+use crate::routing::merge::each;
 
 /// The error that such a backend replies instead of a redirection.
 const ELSEWHERE: &str = "MOVED to another leader";

@@ -16,14 +16,14 @@ mod scan;
 
 use std::collections::BTreeMap;
 
-use commands::{Handler, Spec};
+use commands::{AcrossShards, Flags, Handler, ReplyMerge, Spec};
 use control::ShardMap;
 use resp::Arguments;
 use slot::Slot;
 use topology::ShardId;
 
-use super::merge::Merge;
 use crate::routing::cross_slot::sorts_by_keys_elsewhere;
+use crate::routing::merge::Merge;
 
 /// The share of a client's command that runs on one shard, such as an MGET of the keys in one slot.
 #[derive(Debug, PartialEq, Eq)]
@@ -78,14 +78,15 @@ pub(crate) fn plan(spec: &Spec, arguments: Arguments<'_>, shard_map: &ShardMap, 
     if let ShardMap::Single(shard) = shard_map {
         return Plan::whole(arguments.raw(), Destination::Shard(*shard));
     }
-    let is_coordinated = match spec.name {
-        "FLUSHALL" | "FLUSHDB" | "SWAPDB" => true,
-        "DBSIZE" | "KEYS" => !splits,
-        "SORT" | "SORT_RO" => sorts_by_keys_elsewhere(arguments).is_some(),
-        _ => false,
+    let is_coordinated = match (spec.handler, spec.across_shards) {
+        // The reply comes from one shard.
+        (_, AcrossShards::All(ReplyMerge::Random | ReplyMerge::Page)) => false,
+        (Handler::Write(_), AcrossShards::All(_)) => true,
+        (Handler::Read(_), AcrossShards::All(_)) => !splits,
+        _ => sorts_by_keys_elsewhere(spec, arguments).is_some(),
     };
     // WATCH and DEBUG have no form as a transaction.
-    let splits = splits || matches!(spec.handler, Handler::Session(_)) || spec.container_name() == Some("DEBUG");
+    let splits = splits || matches!(spec.handler, Handler::Session(_)) || spec.flags.contains(Flags::DEBUG);
     let planned = (!is_coordinated).then(|| plan_on_shards(spec, arguments, shard_map, splits)).flatten();
     planned.unwrap_or_else(|| Plan::whole(arguments.raw(), Destination::Coordinator))
 }
@@ -97,13 +98,7 @@ pub(crate) fn plan_on_shards(
     shard_map: &ShardMap,
     splits: bool,
 ) -> Option<Plan> {
-    // The command table has no key specs for DEBUG, so name its key arguments here.
-    let inspected = match spec.name {
-        "DEBUG|DIGEST-VALUE" => 2..arguments.len(),
-        "DEBUG|OBJECT" => 2..3,
-        _ => 0..0,
-    };
-    let keys = spec.keys(arguments).into_iter().flatten().chain(inspected);
+    let keys = commands::routing_keys(spec, arguments).into_iter().flatten();
     let slots: Vec<(usize, Slot)> =
         keys.filter_map(|position| Some((position, Slot::of_key(arguments.get(position)?)))).collect();
     let Some(&(_, first)) = slots.first() else { return Some(without_keys(spec, arguments, shard_map)) };
@@ -119,27 +114,21 @@ pub(crate) fn plan_on_shards(
 
 /// Splits a multi-key command into one part for each slot. Returns `None` if the command cannot be split.
 fn split(spec: &Spec, arguments: Arguments<'_>, slots: &[(usize, Slot)]) -> Option<Plan> {
-    let (step, mut merge) = match spec.name {
-        "DEL" | "UNLINK" | "EXISTS" | "TOUCH" => (1, Merge::Sum),
-        "MGET" | "DEBUG|DIGEST-VALUE" => (1, Merge::Positions(Vec::new())),
-        "WATCH" => (1, Merge::Last),
-        // Do not split an MSET whose keys and values do not pair up.
-        "MSET" if !arguments.len().is_multiple_of(2) => (2, Merge::Last),
-        _ => return None,
-    };
-    let (first_key, _) = *slots.first()?;
+    let AcrossShards::Split(merge) = spec.across_shards else { return None };
+    // The commands of modules are always atomic.
+    let keys =
+        commands::routing_keys(spec, arguments).filter(|keys| keys.are_groups_whole() && spec.origin.is_none())?;
     let mut by_slot: BTreeMap<Slot, Vec<usize>> = BTreeMap::new();
     slots.iter().for_each(|(position, slot)| by_slot.entry(*slot).or_default().push(*position));
+    let merge = Merge::of_split(merge, &keys, by_slot.values());
     let mut parts = Vec::with_capacity(by_slot.len());
     for (slot, positions) in by_slot {
         let mut raw = Vec::new();
-        let words = positions.iter().flat_map(|position| arguments.between(*position..position + step));
-        let words: Vec<&[u8]> = arguments.between(0..first_key).chain(words).collect();
+        let words = positions.iter().flat_map(|position| arguments.between(*position..position + keys.step));
+        let words: Vec<&[u8]> =
+            arguments.between(0..keys.next).chain(words).chain(arguments.between(keys.end..arguments.len())).collect();
         resp::write_command(&mut raw, words);
         parts.push(Part { raw, to: Destination::Slot(slot), replies: 1 });
-        if let Merge::Positions(all) = &mut merge {
-            all.push(positions.iter().map(|position| position - first_key).collect());
-        }
     }
     Some(Plan { parts, merge })
 }
@@ -147,18 +136,10 @@ fn split(spec: &Spec, arguments: Arguments<'_>, slots: &[(usize, Slot)]) -> Opti
 /// Plans a command that has no keys among its arguments.
 pub(crate) fn without_keys(spec: &Spec, arguments: Arguments<'_>, shard_map: &ShardMap) -> Plan {
     let raw = arguments.raw();
-    match spec.name {
+    match spec.across_shards {
         // No slot is assigned yet, so the command waits until a shard has slots.
         _ if shard_map.shards().is_empty() => Plan::whole(raw, anywhere(shard_map)),
-        "DBSIZE" => Plan::on_all(raw, shard_map, Merge::Sum),
-        "KEYS" => Plan::on_all(raw, shard_map, Merge::Join),
-        "FLUSHALL" | "FLUSHDB" | "SWAPDB" | "SCRIPT|LOAD" | "SCRIPT|FLUSH" => Plan::on_all(raw, shard_map, Merge::Last),
-        "SAVE" | "BGSAVE" => Plan::on_all(raw, shard_map, Merge::Last),
-        // EVALSHA finds a script that any shard has cached.
-        "SCRIPT|EXISTS" => Plan::on_all(raw, shard_map, Merge::Greatest),
-        "LASTSAVE" => Plan::on_all(raw, shard_map, Merge::Least),
-        "SCRIPT|SHOW" | "SCRIPT|KILL" | "FUNCTION|KILL" => Plan::on_all(raw, shard_map, Merge::AnySuccess),
-        "RANDOMKEY" => {
+        AcrossShards::All(ReplyMerge::Random) => {
             let mut both = Vec::new();
             resp::write_command(&mut both, [&b"DBSIZE"[..]]);
             both.extend_from_slice(raw);
@@ -166,7 +147,10 @@ pub(crate) fn without_keys(spec: &Spec, arguments: Arguments<'_>, shard_map: &Sh
             plan.parts.iter_mut().for_each(|part| part.replies = 2);
             plan
         }
-        "SCAN" => scan::plan(arguments, shard_map).unwrap_or_else(|| Plan::whole(raw, anywhere(shard_map))),
+        AcrossShards::All(ReplyMerge::Page) => {
+            scan::plan(arguments, shard_map).unwrap_or_else(|| Plan::whole(raw, anywhere(shard_map)))
+        }
+        AcrossShards::All(merge) => Plan::on_all(raw, shard_map, merge.into()),
         _ => Plan::whole(raw, anywhere(shard_map)),
     }
 }

@@ -4,17 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use commands::{Handler, Spec};
+use commands::{DatabaseUse, Flags, Handler, Spec};
 use control::ShardMap;
 use resp::{ArgumentRanges, Protocol, Reply, parse_stored};
 use shard::{NodeMemory, Transit, TransitClaim};
 use slot::Slot;
 
-use super::key_counts;
-use super::merge::Merge;
 use super::plan::{Destination, Part, Plan, any_slot, plan, plan_on_shards};
 use super::spanning_scripts::SpanningScripts;
 use super::watch::Watch;
+use crate::routing::key_counts;
+use crate::routing::merge::Merge;
 
 /// Once this many bytes or commands are queued, they are forwarded before more commands are read.
 const BYTES_MAX: usize = 1 << 20;
@@ -180,7 +180,8 @@ impl QueuedForward {
         let arguments = parse_stored(raw, &mut ranges).expect("it was written as a command");
         let can_be_split = self.transaction.is_none()
             && !self.runs_script()
-            && !matches!(self.spec.name, "SWAPDB" | "SORT" | "SORT_RO");
+            && self.spec.database_use != DatabaseUse::Swap
+            && !self.spec.flags.contains(Flags::KEY_PATTERNS);
         match shard_map.filter(|_| can_be_split).and_then(|map| plan_on_shards(self.spec, arguments, map, true)) {
             Some(plan) => (self.replies, self.plan) = (vec![None; plan.parts.len()], plan),
             None => self.replies = vec![Some(error(NO_TRANSACTIONS))],

@@ -14,10 +14,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 use topology::NodeId;
 
 use super::compat;
-use super::merge::each;
 use super::message::{Progress, Request, Run};
 use super::patience::{CHECK_EVERY, Patience};
 use super::request_ids::{Dialect, Lease};
+use crate::routing::merge::each;
 use crate::service::Service;
 
 /// A backend answers within this time, even if only to say that more replies will come.

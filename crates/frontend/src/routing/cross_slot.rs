@@ -1,19 +1,18 @@
 //! Commands that a cluster refuses with Redis's errors, because they may access other slots or databases than their
 //! key's.
 
-use commands::Spec;
+use commands::{DatabaseUse, Flags, Spec};
 use resp::Arguments;
 use slot::Slot;
 
 /// Why a cluster with this number of databases refuses a command, whatever its slot is; `None` if it does not.
 pub(crate) fn in_cluster(spec: &Spec, arguments: Arguments<'_>, databases: u32) -> Option<&'static str> {
-    match spec.name {
-        "MOVE" if databases == 1 => Some("ERR MOVE is not allowed in cluster mode"),
-        "SWAPDB" => Some(shard::NO_SWAPDB),
-        "COPY" if databases == 1 => copies_to_another_database(arguments)
+    match spec.database_use {
+        DatabaseUse::TargetArgument if databases == 1 => Some("ERR MOVE is not allowed in cluster mode"),
+        DatabaseUse::Swap => Some(shard::NO_SWAPDB),
+        DatabaseUse::TargetOption if databases == 1 => copies_to_another_database(arguments)
             .then_some("ERR Copying to another database is not allowed in cluster mode"),
-        "SORT" | "SORT_RO" => sorts_by_keys_elsewhere(arguments),
-        _ => None,
+        _ => sorts_by_keys_elsewhere(spec, arguments),
     }
 }
 
@@ -28,7 +27,10 @@ fn copies_to_another_database(arguments: Arguments<'_>) -> bool {
 }
 
 /// Returns an error if a BY or GET pattern of SORT can form keys outside the slot of the sorted key.
-pub(crate) fn sorts_by_keys_elsewhere(arguments: Arguments<'_>) -> Option<&'static str> {
+pub(crate) fn sorts_by_keys_elsewhere(spec: &Spec, arguments: Arguments<'_>) -> Option<&'static str> {
+    if !spec.flags.contains(Flags::KEY_PATTERNS) {
+        return None;
+    }
     let key = Slot::of_key(arguments.get(1)?);
     let words: Vec<&[u8]> = arguments.iter().skip(2).collect();
     words.windows(2).find_map(|pair| {

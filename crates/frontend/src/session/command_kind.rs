@@ -6,20 +6,6 @@ pub(super) fn is_exec(spec: &Spec) -> bool {
     matches!(spec.handler, Handler::Session(SessionCommand::Exec))
 }
 
-/// Whether a command is a subcommand of DEBUG. The command table identifies the parent command only by its name.
-pub(super) fn is_debug(spec: &Spec) -> bool {
-    spec.name.starts_with("DEBUG|")
-}
-
-pub(super) fn is_debug_digest(spec: &Spec) -> bool {
-    spec.name == "DEBUG|DIGEST"
-}
-
-/// Whether a command is a subcommand of CLIENT.
-pub(super) fn is_about_client(spec: &Spec) -> bool {
-    spec.name.starts_with("CLIENT|")
-}
-
 /// Whether a command reads or writes keys, and is not about the session, the node or the cluster.
 pub(super) fn is_about_data(spec: &Spec) -> bool {
     match spec.handler {

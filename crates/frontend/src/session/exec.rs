@@ -10,7 +10,7 @@ mod replies;
 
 use std::sync::Arc;
 
-use commands::{Handler, NOT_SERVED};
+use commands::{Handler, NOT_SERVED, ScriptCommand, ScriptName, ScriptRun};
 use keyspace::Context;
 use resp::{ArgumentRanges, Reply};
 use shard::{COMMAND_BYTES_MAX, Data, Fence, Marker, Obstacle, Precondition, PubSubMessage, ScriptScope, TOO_LARGE};
@@ -111,7 +111,10 @@ impl Session {
     /// Whether the transaction calls a function whose library has variables, which only evaluation keeps.
     fn uses_library_variables(&self, transaction: &Transaction) -> bool {
         let mut ranges = ArgumentRanges::default();
-        let mut calls = transaction.proposed().filter(|(spec, _)| spec.name == "FCALL_RO");
+        const READ_ONLY_CALL: ScriptCommand =
+            ScriptCommand::Run(ScriptRun { by: ScriptName::Function, is_read_only: true });
+        let mut calls =
+            transaction.proposed().filter(|(spec, _)| matches!(spec.handler, Handler::Script(READ_ONLY_CALL)));
         calls.any(|(_, raw)| {
             let name = stored(raw, &mut ranges).get(1).unwrap_or_default();
             self.may_evaluate()

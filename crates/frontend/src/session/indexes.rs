@@ -1,7 +1,7 @@
 //! The commands that change the definitions of search indexes, as far as the session handles them.
 //! `connection/indexes.rs` makes the changes.
 
-use commands::Spec;
+use commands::{DatabaseUse, Spec};
 use resp::{Arguments, Protocol, Reply};
 
 use super::{Deferred, Exchange, Next, Session};
@@ -23,7 +23,8 @@ impl Session {
     /// Whether a command is a FLUSHALL or a FLUSHDB after which indexes may have to be dropped, as in Redis.
     pub(super) fn flushes_indexes(&self, spec: &Spec) -> bool {
         let has_indexes = || current_functions(&self.node, &self.replica).is_ok_and(|all| !all.indexes.is_empty());
-        (spec.name == "FLUSHALL" || spec.name == "FLUSHDB" && self.context.database() == 0)
+        spec.flushes()
+            && (spec.database_use == DatabaseUse::FlushAll || self.context.database() == 0)
             && !self.multi.is_open()
             && !self.client.is_backend()
             && (self.forwards_definitions() || has_indexes())

@@ -15,9 +15,9 @@ use tokio::sync::oneshot;
 use super::{Deferred, Next, Session};
 use crate::functions::current_functions;
 use crate::modules::{commit, load_error, log_loaded, removed_types};
-use crate::proxy::merge::Merge;
 use crate::proxy::plan::{self, Plan};
 use crate::proxy::queue::Effect;
+use crate::routing::merge::Merge;
 use crate::service::Service;
 
 const NO_CONFIG: &str = "ERR modules have no directives: pass the values with ARGS";

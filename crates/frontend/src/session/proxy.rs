@@ -35,10 +35,10 @@ use super::{BlockingCommand, Deferred, Exchange, Next, Session};
 use crate::client::registry::{Client, ClientContext, RequestContext};
 use crate::proxy::connections::BackendLinks;
 use crate::proxy::forward::Forwarder;
-use crate::proxy::key_counts;
-use crate::proxy::merge::Merge;
 use crate::proxy::plan::{self, Destination, Part, Plan};
 use crate::proxy::queue::{Effect, ForwardQueue};
+use crate::routing::key_counts;
+use crate::routing::merge::Merge;
 use crate::service::Service;
 use backend::BackendSession;
 

@@ -21,7 +21,7 @@ use super::transaction::MultiState;
 use super::{Deferred, Exchange, Next, ReadAccess, Session};
 use crate::client::registry::Client;
 use crate::routing::cross_slot;
-use crate::routing::fan_out::{FanOut, SEVERAL_SHARDS, is_about_all_keys};
+use crate::routing::fan_out::{FanOut, SEVERAL_SHARDS};
 use crate::routing::router::{self, Routed};
 use crate::routing::table::RoutingSnapshot;
 use crate::service::Service;
@@ -144,7 +144,7 @@ impl Routing {
                 let mut replicas = self.snapshot().replicas();
                 replicas.any(|replica| replica.leads() && replica.shard.held_slots.awaits(slot))
             }
-            (Routed::Home, None) if matches!(spec.handler, Handler::Write(_)) && is_about_all_keys(spec) => {
+            (Routed::Home, None) if matches!(spec.handler, Handler::Write(_)) && spec.fans_out() => {
                 self.snapshot().replicas().any(|replica| replica.leads() && replica.shard.held_slots.is_any())
             }
             _ => false,
@@ -217,7 +217,7 @@ impl Routing {
         let (spans, is_about_data) = match is_exec {
             true if transaction.has_failed() => (false, false),
             true => (transaction.is_about_all_keys(), transaction.is_about_data()),
-            false => (is_about_all_keys(spec), false),
+            false => (spec.fans_out(), false),
         };
         let is_bound = spans || is_about_data && matches!(routed, Routed::Home);
         if !is_bound {

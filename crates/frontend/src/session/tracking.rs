@@ -10,7 +10,6 @@ use resp::{Arguments, ErrorLine, Reply};
 use shard::Gatekeeper;
 
 use super::Session;
-use super::command_kind::is_about_client;
 use super::transaction::{MultiState, Transaction};
 use crate::client::registry::{ChangeSource, Client, TrackingMode};
 use crate::invalidations::StaleKeys;
@@ -262,7 +261,7 @@ impl ClientTracking {
     /// Clears the effect of CLIENT CACHING, which applies to only one command or transaction. Call it after each
     /// command of a tracking client. Subcommands of CLIENT do not clear the effect.
     pub(super) fn forget_caching_choice(&mut self, multi: &MultiState, last_command: Option<&Spec>) {
-        let is_client_command = last_command.is_some_and(is_about_client);
+        let is_client_command = last_command.is_some_and(Spec::is_about_client);
         if let Some(tracker) = &mut self.tracker
             && !multi.is_open()
             && !is_client_command

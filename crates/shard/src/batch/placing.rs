@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use commands::{Arity, Group, KeySpecFlags, Spec};
+use commands::{Arity, Flags, Group, KeySpecFlags, Spec};
 use keyspace::ValueType;
 use resp::{ArgumentRanges, Arguments};
 
@@ -312,9 +312,9 @@ fn record_added(
                 Arity::Exactly(_) => 1,
             };
             let group = if is_script { Group::Generic } else { commands::group_of(spec) };
-            let element_bytes = match spec.name {
-                "XADD" => arguments.raw().len(),
-                "LPUSH" | "RPUSH" => arguments.iter().map(<[u8]>::len).max().unwrap_or(0),
+            let element_bytes = match spec.flags.contains(Flags::PUSHES_ARGUMENTS) {
+                true if group == Group::Stream => arguments.raw().len(),
+                true => arguments.iter().map(<[u8]>::len).max().unwrap_or(0),
                 _ if fits(group, ValueType::List) => arguments.raw().len().max(UNSEEN_ELEMENT_BYTES),
                 _ => 0,
             };

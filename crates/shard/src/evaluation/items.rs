@@ -280,8 +280,7 @@ impl Evaluation<'_> {
     /// Whether a write names large keys so often that it would block its shard for minutes or days.
     fn repeats_too_much(&mut self, spec: &Spec, arguments: Arguments<'_>, database: u8) -> bool {
         const ARGUMENTS_UNCHECKED: usize = 32;
-        // XREADGROUP reads only what it returns, and its reply has a limit. TS.MADD estimates its own work.
-        if arguments.len() <= ARGUMENTS_UNCHECKED || matches!(spec.name, "XREADGROUP" | "TS.MADD") {
+        if arguments.len() <= ARGUMENTS_UNCHECKED || spec.flags.contains(Flags::LIMITS_WORK) {
             return false;
         }
         let mut context = Context::of_entry(usize::from(database), self.header.now_ms, 0);

@@ -99,7 +99,7 @@ impl<'a> Overlay<'a> {
         if !std::ptr::eq(keyspace, data) && !context.no_touch {
             // Eviction must know of the access.
             for (number, key) in named_keys(spec, arguments).enumerate() {
-                if spec.key_use(number, arguments).contains(KeySpecFlags::READ) || spec.name == "TOUCH" {
+                if spec.key_use(number, arguments).contains(KeySpecFlags::READ) || spec.flags.contains(Flags::TOUCHES) {
                     data.touch(&Context::of_entry(context.database, context.now_ms, context.seed), key);
                 }
             }

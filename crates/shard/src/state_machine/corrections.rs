@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use commands::{Change, FeedEncoder};
+use commands::{Change, FeedEncoder, Flags};
 use keyspace::{Collection, CollectionValue as _, Context, Field, Keyspace, ModuleValue, TouchedKey, Value};
 
 use crate::stats::Stats;
@@ -32,7 +32,7 @@ impl Corrections {
         let cause = match spec.origin {
             Some(origin) => (origin.module.redis_gaps.differs_on_redis)(spec.name, *arguments)
                 .map(|reason| Cause { reason, command_bytes: arguments.raw().len() / touched.len().max(1) }),
-            None if self.0.is_empty() || !matches!(spec.name, "RENAME" | "RENAMENX" | "MOVE") => None,
+            None if self.0.is_empty() || !spec.flags.contains(Flags::MOVES_VALUE) => None,
             None => {
                 touched.iter().find_map(|key| self.0.get(&name(key))).map(|cause| Cause { command_bytes: 0, ..*cause })
             }

@@ -63,7 +63,7 @@ impl Turn<'_> {
         commands::run_write(spec, &mut self.data.keyspace, arguments, context, reply);
         self.handle_effects();
         let Propagation { told, touched, expired, has_flushed, corrections } = &mut self.propagation;
-        *has_flushed |= matches!(spec.name, "FLUSHALL" | "FLUSHDB") && !reply.since(mark).starts_with(b"-");
+        *has_flushed |= spec.flushes() && !reply.since(mark).starts_with(b"-");
         let change = Change { spec, arguments, context, reply: reply.since(mark), touched, expired };
         told.propagate(&self.data.keyspace, &change);
         corrections.record(&change);

@@ -27,15 +27,6 @@ const QUICK_BYTES_MAX: usize = 8 << 10;
 const QUICK_NS_MAX: u64 = 1_000_000;
 const QUICK_REMOVED_BYTES_MAX: u64 = 1 << 20;
 
-/// The commands whose cost and reply depend on the length of their arguments, and hardly on the size of their values.
-const CHEAP: [&str; 20] = [
-    "SETEX", "PSETEX", "SETNX", "MSET", "INCR", "INCRBY", "DECR", "DECRBY", "DEL", "UNLINK", "EXPIRE", "PEXPIRE",
-    "HSET", "HINCRBY", "HDEL", "LPUSH", "RPUSH", "SADD", "SREM", "ZADD",
-];
-
-/// The options of SET that do not read the old value.
-const CHEAP_SET_OPTIONS: [&str; 7] = ["NX", "XX", "EX", "PX", "EXAT", "PXAT", "KEEPTTL"];
-
 type Entries = Vec<CommittedEntry<BatchOwner>>;
 
 /// The entry that this leader has evaluated last, if that was quick. Its effects have run once on the same values, so they
@@ -134,12 +125,7 @@ fn are_effects_cheap(effects: &[u8]) -> bool {
 }
 
 fn is_cheap_command(command: Arguments<'_>) -> bool {
-    let is_one_of = |names: &[&str], word: &[u8]| names.iter().any(|name| name.as_bytes().eq_ignore_ascii_case(word));
-    if is_one_of(&["SET"], command.name()) {
-        let is_cheap = |word: &[u8]| is_one_of(&CHEAP_SET_OPTIONS, word) || word.iter().all(u8::is_ascii_digit);
-        return command.iter().skip(3).all(is_cheap);
-    }
-    is_one_of(&CHEAP, command.name())
+    commands::lookup(command.name()).is_some_and(|spec| (spec.is_cheap)(command))
 }
 
 #[cfg(test)]

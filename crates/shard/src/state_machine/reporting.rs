@@ -157,7 +157,7 @@ impl Turn<'_> {
                     self.reporting.add(KeyStep::Read { key: key.into(), client });
                 }
             }
-            (Handler::Write(_), _) if matches!(spec.name, "FLUSHALL" | "FLUSHDB") => self.reporting.all_changed(),
+            (Handler::Write(_), _) if spec.flushes() => self.reporting.all_changed(),
             _ => (),
         }
     }

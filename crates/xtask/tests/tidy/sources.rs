@@ -90,6 +90,29 @@ fn names_say_something() {
 }
 
 #[test]
+fn a_node_does_not_decide_by_the_name_of_a_row() {
+    // The rules for the scripts in older log entries are frozen, so they must not follow the table.
+    const FROZEN: &str = "crates/shard/src/scripts/local_reads.rs";
+    const COMPARISONS: [&str; 7] = [
+        "spec.name ==",
+        "spec.name !=",
+        "spec.name {",
+        "spec.name, \"",
+        "spec.name.starts_with",
+        "(&spec.name)",
+        "container_name() ==",
+    ];
+    let mut wrong = Vec::new();
+    for file in tree::rust_files() {
+        if matches!(file.crate_name(), Some("frontend" | "shard")) && !file.is_test() && file.path != FROZEN {
+            let decides = |(_, line): &(usize, &str)| COMPARISONS.iter().any(|text| line.contains(text));
+            wrong.extend(code_lines(&file.text).filter(decides).map(|(number, _)| format!("{}:{number}", file.path)));
+        }
+    }
+    assert_none("State this on the command's row, and ask the row:", &wrong);
+}
+
+#[test]
 fn errors_of_a_node_are_not_strings() {
     let mut wrong = Vec::new();
     for file in tree::rust_files() {

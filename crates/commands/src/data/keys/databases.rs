@@ -6,14 +6,14 @@ use slot::{Slot, SlotRange, SlotSet};
 
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult, KeyError};
-use crate::spec::{Arity::*, Flags, Keys, Spec};
+use crate::spec::{Arity::*, DatabaseUse, Flags, Keys, Propagation, ReplyMerge, Spec};
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::read ("DBSIZE",   Exactly(1), Keys::None, dbsize,   "Counts the keys of the selected database.").fast().flags(Flags::KEYSPACE).tips(&["request_policy:all_shards", "response_policy:agg_sum"]),
-    Spec::write("FLUSHDB",  AtLeast(1), Keys::None, flushdb,  "Removes all keys of the selected database.").flags(Flags::DANGEROUS).flags(Flags::KEYSPACE).tips(&["request_policy:all_shards", "response_policy:all_succeeded"]),
-    Spec::write("FLUSHALL", AtLeast(1), Keys::None, flushall, "Removes all keys of all databases.").flags(Flags::DANGEROUS).flags(Flags::KEYSPACE).tips(&["request_policy:all_shards", "response_policy:all_succeeded"]),
-    Spec::write("SWAPDB",   Exactly(3), Keys::None, swapdb,   "Exchanges the keys of two databases.").fast().flags(Flags::DANGEROUS).flags(Flags::KEYSPACE),
+    Spec::read ("DBSIZE",   Exactly(1), Keys::None, dbsize,   "Counts the keys of the selected database.").fast().flags(Flags::KEYSPACE).on_all_shards(ReplyMerge::Sum),
+    Spec::write("FLUSHDB",  AtLeast(1), Keys::None, flushdb,  "Removes all keys of the selected database.").flags(Flags::DANGEROUS).flags(Flags::KEYSPACE).on_all_shards(ReplyMerge::Last).databases(DatabaseUse::FlushSelected).propagated(Propagation::Always),
+    Spec::write("FLUSHALL", AtLeast(1), Keys::None, flushall, "Removes all keys of all databases.").flags(Flags::DANGEROUS).flags(Flags::KEYSPACE).on_all_shards(ReplyMerge::Last).databases(DatabaseUse::FlushAll).propagated(Propagation::Always),
+    Spec::write("SWAPDB",   Exactly(3), Keys::None, swapdb,   "Exchanges the keys of two databases.").fast().flags(Flags::DANGEROUS).flags(Flags::KEYSPACE).on_all_shards(ReplyMerge::Last).databases(DatabaseUse::Swap).propagated(Propagation::Always),
     Spec::write("TRIMSLOTS", AtLeast(5), Keys::None, trimslots, "Removes the keys of slots that a followed Redis server has migrated away.").flags(Flags::DANGEROUS).flags(Flags::KEYSPACE).flags(Flags::NOSCRIPT),
 ];
 

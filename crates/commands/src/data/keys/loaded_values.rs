@@ -11,7 +11,7 @@ use crate::spec::{Arity::*, Flags, Keys, Spec};
 pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read("MODULE-GETVALUE",  Exactly(2), Keys::One(1), read_value, "Returns the bytes of a value.").flags(Flags::INTERNAL),
     Spec::write("MODULE-SETVALUE", AtLeast(3), Keys::One(1), write_value, "Stores the bytes of a value.").flags(Flags::INTERNAL).denyoom(),
-    Spec::read("MODULE-COUNTKEYS", Exactly(2), Keys::None,   count_keys, "Counts the keys of a type.").flags(Flags::INTERNAL),
+    Spec::read("MODULE-COUNTKEYS", Exactly(2), Keys::None,   count_keys, "Counts the keys of a type.").flags(Flags::INTERNAL).flags(Flags::ALL_KEYS),
 ];
 
 /// Whether a compiled-in module has a data type with this name.

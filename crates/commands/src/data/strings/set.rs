@@ -272,3 +272,10 @@ pub(super) fn getex(
     }
     Ok(())
 }
+
+/// Whether a call of SET has only options that do not read the old value.
+pub(super) fn ignores_old_value(arguments: Arguments<'_>) -> bool {
+    const OPTIONS: [&[u8]; 7] = [b"NX", b"XX", b"EX", b"PX", b"EXAT", b"PXAT", b"KEEPTTL"];
+    let is_option = |word: &[u8]| OPTIONS.iter().any(|option| option.eq_ignore_ascii_case(word));
+    arguments.iter().skip(3).all(|word| is_option(word) || word.iter().all(u8::is_ascii_digit))
+}

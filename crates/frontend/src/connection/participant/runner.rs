@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use commands::{Spec, TooMuchWork};
+use commands::{Flags, Spec, TooMuchWork};
 use platform::DynClock;
 use raft::Clock as _;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply};
@@ -124,7 +124,7 @@ impl Runner {
         let Self { workspace, replies, claim, shard, .. } = self;
         let (spec, arguments) = command;
         let is_too_large = |key| workspace.key_bytes(operation.database, key) > BYTES_MAX;
-        if spec.name == "DUMP" && arguments.get(1).is_some_and(is_too_large) {
+        if spec.flags.contains(Flags::DUMPS_VALUE) && arguments.get(1).is_some_and(is_too_large) {
             return Err(Failure::Error(TOO_MANY_BYTES));
         }
         // The leader holds the growth in the workspace first, and frees it before apply.

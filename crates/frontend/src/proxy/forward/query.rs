@@ -17,10 +17,10 @@ use tokio::time::Instant;
 
 use super::Forwarder;
 use super::coordinate::Coordinated;
-use crate::proxy::merge::{Merge, each};
 use crate::proxy::plan::Plan;
 use crate::proxy::queue::{QueuedForward, error};
 use crate::proxy::transaction::Work;
+use crate::routing::merge::{Merge, each};
 
 impl Forwarder {
     /// Checks the only queued command, which is a query. `began` is when the first of its current parts was sent.

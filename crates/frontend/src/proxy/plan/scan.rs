@@ -11,7 +11,7 @@ use resp::Arguments;
 use slot::Slot;
 
 use super::{Destination, Part, Plan};
-use crate::proxy::merge::Merge;
+use crate::routing::merge::Merge;
 
 /// Plans the next page of a SCAN. Returns `None` if the cursor is invalid, or if no slot is assigned to a shard.
 pub(super) fn plan(arguments: Arguments<'_>, shard_map: &ShardMap) -> Option<Plan> {

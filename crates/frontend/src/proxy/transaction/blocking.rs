@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use commands::AcrossShards;
 use raft::Clock;
 use resp::ArgumentRanges;
 use shard::{UNBLOCKED, UnblockReason};
@@ -16,7 +17,6 @@ use super::command::Command;
 use super::coordinator::Coordinator;
 use super::sender::StepSender;
 use super::step::Step;
-use super::strategy::Strategy;
 use super::streams::with_streams;
 use super::{Stop, Work};
 use crate::proxy::queue::{error, null_array};
@@ -72,10 +72,10 @@ pub(crate) async fn run(
 
 /// Waits until a key may serve the command.
 async fn until_servable(sender: &mut StepSender<'_>, command: Command<'_>) {
-    let (strategy, shard_map) = (Strategy::of(command.spec), sender.node.control.shard_map());
+    let (strategy, shard_map) = (command.spec.across_shards, sender.node.control.shard_map());
     let mut shares = BTreeMap::<ShardId, Vec<usize>>::new();
     // A move waits only for its source.
-    for (position, key) in command.keys().take(if strategy == Strategy::ListMove { 1 } else { usize::MAX }) {
+    for (position, key) in command.keys().take(if strategy == AcrossShards::ListMove { 1 } else { usize::MAX }) {
         match shard_map.as_ref().and_then(|map| map.shard_of(Slot::of_key(key))) {
             Some(shard) => shares.entry(shard).or_default().push(position),
             None => return sleep(AGAIN_AFTER).await,
@@ -84,7 +84,7 @@ async fn until_servable(sender: &mut StepSender<'_>, command: Command<'_>) {
     let step = |(shard, positions): (ShardId, Vec<usize>)| {
         let keys = positions.iter().map(|position| Bytes::copy_from_slice(command.word(*position))).collect();
         let raw = match strategy {
-            Strategy::StreamRead => with_streams(command, &positions, &[]).raw,
+            AcrossShards::StreamRead => with_streams(command, &positions, &[]).raw,
             _ => command.operation.raw.clone(),
         };
         (shard, Step::Await { database: command.operation.database, keys, raw })

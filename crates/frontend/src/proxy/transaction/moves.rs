@@ -1,13 +1,13 @@
 //! Moves elements between two keys on different shards: LMOVE, SMOVE and their variants. Only the elements travel.
 
 use bytes::Bytes;
+use commands::Arity;
 
 use super::Stop;
 use super::attempt::Attempt;
 use super::command::{Command, encode, is_error};
 use super::sender::{bulk_of, count_of};
-use crate::proxy::merge::each;
-use crate::routing::fan_out::line;
+use crate::routing::merge::{each, line};
 
 /// The arguments of a move between lists.
 struct ListMove {
@@ -18,7 +18,7 @@ struct ListMove {
     is_exact: bool,
     /// The elements move one by one. Otherwise they keep their order.
     is_one_by_one: bool,
-    /// The reply is an array, and not one element.
+    /// The reply is an array, and not one element. That is so for the commands that take options.
     replies_array: bool,
 }
 
@@ -26,9 +26,9 @@ impl ListMove {
     /// Reads the arguments of a command that is known to be valid.
     fn parse(command: Command<'_>) -> Self {
         let is = |position, word: &str| command.word(position).eq_ignore_ascii_case(word.as_bytes());
-        let has_ends = !matches!(command.spec.name, "RPOPLPUSH" | "BRPOPLPUSH");
         // The options of LMOVEM follow the two ends, and the timeout if there is one.
         let options = 5 + usize::from(command.spec.waits.is_some());
+        let has_ends = command.arguments.len() >= options;
         let count = keyspace::parse_integer(command.word(options + 1)).and_then(|count| usize::try_from(count).ok());
         Self {
             is_from_left: has_ends && is(3, "LEFT"),
@@ -36,7 +36,7 @@ impl ListMove {
             count: count.unwrap_or(1),
             is_exact: is(options, "EXACTLY"),
             is_one_by_one: !is(options + 2, "BULK"),
-            replies_array: matches!(command.spec.name, "LMOVEM" | "BLMOVEM"),
+            replies_array: matches!(command.spec.arity, Arity::AtLeast(_)),
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::proxy::patience::Patience;
 use crate::proxy::queue::error;
 use crate::proxy::request::{End, Outcome, ReplyAllowance, ShardCall};
 use crate::proxy::request_ids::{Dialect, Lease};
-use crate::routing::fan_out::line;
+use crate::routing::merge::line;
 use crate::service::Service;
 
 /// The reply of a backend whose version does not know the step command.

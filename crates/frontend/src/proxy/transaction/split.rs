@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use commands::Keys;
+use commands::{Keys, ReplyMerge};
 use shard::Operation;
 use topology::ShardId;
 
@@ -11,7 +11,7 @@ use super::attempt::Attempt;
 use super::command::{Command, encode, is_error};
 use super::sender::count_of;
 use super::{BYTES_MAX, Stop, TOO_MANY_BYTES};
-use crate::proxy::merge::Merge;
+use crate::routing::merge::Merge;
 
 /// The positions of some keys of a command, and the shard that has them.
 pub(super) type Share = (ShardId, Vec<usize>);
@@ -50,20 +50,22 @@ fn with_keys(command: Command<'_>, positions: &[usize]) -> Operation {
     command.derive(head.chain(keys).chain(arguments.between(end..arguments.len())))
 }
 
-/// Runs MGET, MSET, DEL, UNLINK, EXISTS, TOUCH, JSON.MGET or TS.MADD.
-pub(super) async fn run_on_each_shard(attempt: &mut Attempt<'_, '_>, command: Command<'_>) -> Result<Bytes, Stop> {
+/// Runs a command whose row says [`commands::AcrossShards::Split`].
+pub(super) async fn run_on_each_shard(
+    attempt: &mut Attempt<'_, '_>,
+    command: Command<'_>,
+    merge: ReplyMerge,
+) -> Result<Bytes, Stop> {
     let shares = by_shard(attempt, command)?;
-    let step = command.spec.keys(command.arguments).expect("the command has keys").step;
-    let indexes = |(_, positions): &Share| positions.iter().map(|position| (position - 1) / step).collect();
-    let merge = match command.spec.name {
-        "MSET" if command.arguments.len().is_multiple_of(2) => return Ok(command.reply_without_keys(attempt)),
-        "MSET" if command.operation.raw.len() > BYTES_MAX => return Err(Stop::refused(TOO_MANY_BYTES)),
-        "MSET" => Merge::Last,
-        "JSON.MGET" if is_error(&command.reply_without_keys(attempt)) => return Ok(command.reply_without_keys(attempt)),
-        "TS.MADD" if command.arguments.len() % 3 != 1 => return Ok(command.reply_without_keys(attempt)),
-        "MGET" | "JSON.MGET" | "TS.MADD" => Merge::Positions(shares.iter().map(indexes).collect()),
-        _ => Merge::Sum,
-    };
+    let keys = command.spec.keys(command.arguments).expect("the command has keys");
+    let has_options = keys.end < command.arguments.len();
+    if !keys.are_groups_whole() || has_options && is_error(&command.reply_without_keys(attempt)) {
+        return Ok(command.reply_without_keys(attempt));
+    }
+    if merge == ReplyMerge::Last && command.operation.raw.len() > BYTES_MAX {
+        return Err(Stop::refused(TOO_MANY_BYTES));
+    }
+    let merge = Merge::of_split(merge, &keys, shares.iter().map(|(_, positions)| positions));
     let replies = attempt.run(shares.iter().map(|(shard, at)| (*shard, with_keys(command, at))).collect()).await?;
     Ok(encode(command.operation, |reply| merge.write(&replies, 0, reply)))
 }
@@ -86,7 +88,7 @@ pub(super) async fn run_if_all_succeed(attempt: &mut Attempt<'_, '_>, command: C
 
 /// Runs JSON.MSET, which changes nothing if one of its triples fails.
 pub(super) async fn run_unless_any_fails(attempt: &mut Attempt<'_, '_>, command: Command<'_>) -> Result<Bytes, Stop> {
-    if command.arguments.len() % 3 != 1 {
+    if !command.spec.keys(command.arguments).is_some_and(|keys| keys.are_groups_whole()) {
         return Ok(command.reply_without_keys(attempt));
     }
     let parts: Vec<_> =

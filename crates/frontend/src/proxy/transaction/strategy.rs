@@ -1,50 +1,16 @@
 //! Runs one command on data: sends it to the shard of its keys, or divides it among several shards.
 
 use bytes::Bytes;
-use commands::{Flags, Spec};
+use commands::{AcrossShards, Flags};
 use shard::Operation;
 use topology::ShardId;
 
 use super::attempt::Attempt;
 use super::command::{Command, each_command, encode};
 use super::{Stop, moves, split, streams, values};
-use crate::proxy::merge::Merge;
 use crate::proxy::plan::{self, Destination};
 use crate::proxy::queue::error;
-
-/// How a command whose keys are on several shards runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Strategy {
-    /// Each shard runs the command on its own keys.
-    Split,
-    /// As `Split`, if a trial succeeds on every shard.
-    SplitIfAllSucceed,
-    /// As `Split`, unless a trial fails on some shard.
-    SplitUnlessAnyFails,
-    /// The command runs on one key after the other, until one has an element.
-    FirstPop,
-    /// A pop from one list, and a push to another.
-    ListMove,
-    SetMove,
-    StreamRead,
-    /// The command runs on the proxy, on copies of its keys' whole values.
-    WholeValues,
-}
-
-impl Strategy {
-    pub(super) fn of(spec: &Spec) -> Self {
-        match spec.name {
-            "MGET" | "MSET" | "DEL" | "UNLINK" | "EXISTS" | "TOUCH" | "JSON.MGET" | "TS.MADD" => Self::Split,
-            "JSON.MSET" => Self::SplitUnlessAnyFails,
-            "MSETNX" | "MSETEX" => Self::SplitIfAllSucceed,
-            "LMPOP" | "BLMPOP" | "BLPOP" | "BRPOP" | "ZMPOP" | "BZMPOP" | "BZPOPMIN" | "BZPOPMAX" => Self::FirstPop,
-            "LMOVE" | "BLMOVE" | "LMOVEM" | "BLMOVEM" | "RPOPLPUSH" | "BRPOPLPUSH" => Self::ListMove,
-            "SMOVE" => Self::SetMove,
-            "XREAD" | "XREADGROUP" => Self::StreamRead,
-            _ => Self::WholeValues,
-        }
-    }
-}
+use crate::routing::merge::Merge;
 
 /// The shard that has all keys of a command; `None` if there are several shards, or no keys.
 pub(super) fn only_shard(attempt: &Attempt<'_, '_>, command: Command<'_>) -> Result<Option<ShardId>, Stop> {
@@ -65,7 +31,7 @@ pub(super) async fn execute_on_data(attempt: &mut Attempt<'_, '_>, command: Comm
     if let Some(shard) = only_shard(attempt, command)? {
         return attempt.run_one(shard, command.operation.clone()).await;
     }
-    if spec.container_name() == Some("DEBUG") || spec.scans_cluster() {
+    if spec.flags.contains(Flags::DEBUG) || spec.scans_cluster() {
         let name = spec.name.to_ascii_lowercase();
         return Ok(error(format!("ERR Command '{name}' is not available in a transaction across shards")));
     }
@@ -78,15 +44,15 @@ pub(super) async fn execute_on_data(attempt: &mut Attempt<'_, '_>, command: Comm
     if command.keys().next().is_none() {
         return Ok(command.reply_without_keys(attempt));
     }
-    match Strategy::of(spec) {
-        Strategy::Split => split::run_on_each_shard(attempt, command).await,
-        Strategy::SplitIfAllSucceed => split::run_if_all_succeed(attempt, command).await,
-        Strategy::SplitUnlessAnyFails => split::run_unless_any_fails(attempt, command).await,
-        Strategy::FirstPop => split::pop_first(attempt, command).await,
-        Strategy::ListMove => moves::move_elements(attempt, command).await,
-        Strategy::SetMove => moves::move_member(attempt, command).await,
-        Strategy::StreamRead => streams::read(attempt, command).await,
-        Strategy::WholeValues => values::run_on_copies(attempt, command).await,
+    match spec.across_shards {
+        AcrossShards::Split(merge) => split::run_on_each_shard(attempt, command, merge).await,
+        AcrossShards::SplitIfAllSucceed => split::run_if_all_succeed(attempt, command).await,
+        AcrossShards::SplitUnlessAnyFails => split::run_unless_any_fails(attempt, command).await,
+        AcrossShards::FirstPop => split::pop_first(attempt, command).await,
+        AcrossShards::ListMove => moves::move_elements(attempt, command).await,
+        AcrossShards::SetMove => moves::move_member(attempt, command).await,
+        AcrossShards::StreamRead => streams::read(attempt, command).await,
+        AcrossShards::Whole | AcrossShards::All(_) => values::run_on_copies(attempt, command).await,
     }
 }
 
@@ -141,7 +107,7 @@ async fn run_query(attempt: &mut Attempt<'_, '_>, command: Command<'_>) -> Resul
 
 #[cfg(test)]
 mod tests {
-    use commands::{Handler, Keys};
+    use commands::{Handler, Keys, Spec};
 
     use super::*;
 
@@ -150,7 +116,7 @@ mod tests {
     fn every_command_with_several_keys_has_a_strategy() {
         let has_several_keys = |spec: &&Spec| spec.has_keys() && !matches!(spec.keys, Keys::One(_));
         let on_data = commands::rows().filter(|spec| matches!(spec.handler, Handler::Read(_) | Handler::Write(_)));
-        let moving = on_data.filter(has_several_keys).filter(|spec| Strategy::of(spec) == Strategy::WholeValues);
+        let moving = on_data.filter(has_several_keys).filter(|spec| spec.across_shards == AcrossShards::Whole);
         let mut names: Vec<&str> = moving.inspect(|spec| assert!(spec.waits.is_none())).map(|spec| spec.name).collect();
         names.sort_unstable();
         assert_eq!(

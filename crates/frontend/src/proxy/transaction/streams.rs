@@ -9,8 +9,7 @@ use super::attempt::Attempt;
 use super::command::{Command, encode, is_error};
 use super::sender::bulk_of;
 use super::split::{Share, in_order};
-use crate::proxy::merge::each;
-use crate::routing::fan_out::line;
+use crate::routing::merge::{each, line};
 
 /// The options that limit a reply. MAXCOUNT and MAXSIZE apply to all streams together.
 #[derive(Clone, Copy)]

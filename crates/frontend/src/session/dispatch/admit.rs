@@ -7,11 +7,10 @@ use super::http::{is_http, warn_of_http};
 use super::startup::{master_elsewhere, waits_for_modules, waits_for_start};
 use crate::client::registry::Client;
 use crate::error_reply::exec_abort;
-use crate::routing::fan_out::is_about_all_keys;
 use crate::service::Service;
 use crate::session::auth::login::Login;
 use crate::session::auth::permissions::may_join_shard;
-use crate::session::command_kind::{is_debug, is_on_data};
+use crate::session::command_kind::is_on_data;
 use crate::session::proxy::backend::NOT_HERE;
 use crate::session::proxy_only;
 use crate::session::pubsub::subscriber_refusal;
@@ -66,7 +65,7 @@ impl Session {
     /// On the proxy port: rejects a read of all keys while only some slots have a master. The other keys may be on
     /// masters that have not met this one yet.
     fn check_coverage(&self, spec: &Spec) -> Result<(), Rejection> {
-        if spec.has_keys() || spec.is_logged() || !is_about_all_keys(spec) {
+        if spec.has_keys() || spec.is_logged() || !spec.fans_out() {
             return Ok(());
         }
         let snapshot = self.node.routing_table.routing_snapshot();
@@ -79,7 +78,7 @@ impl Session {
 
     /// Rejects the commands that are disabled for this client regardless of its ACL rules.
     fn check_enabled(&self, spec: &Spec) -> Result<(), Rejection> {
-        if is_debug(spec) && !may_debug(&self.node, &self.client) {
+        if spec.flags.contains(Flags::DEBUG) && !may_debug(&self.node, &self.client) {
             return Err(Rejection::DebugForbidden);
         }
         if let Handler::Node(commands::NodeCommand::ModuleChange) = spec.handler

@@ -5,7 +5,7 @@
 //! same way. If a command names a database beyond the configured number, the log gets the command with the number 16
 //! instead. The command then fails on every replica with the usual error, and in a transaction only that command fails.
 
-use commands::Spec;
+use commands::{DatabaseUse, Spec};
 use keyspace::DATABASE_COUNT;
 use resp::{ArgumentRanges, Arguments};
 
@@ -38,8 +38,10 @@ fn with_no_such_database(spec: &Spec, arguments: Arguments<'_>) -> Vec<u8> {
     let none = DATABASE_COUNT.to_string();
     // The database numbers are in: `COPY source destination [DB number] [REPLACE]`, `MOVE key number` and `SWAPDB
     // number number`.
-    let is_number = |at: usize| match spec.name {
-        "COPY" => at > 3 && arguments.get(at - 1).is_some_and(|option| option.eq_ignore_ascii_case(b"DB")),
+    let is_number = |at: usize| match spec.database_use {
+        DatabaseUse::TargetOption => {
+            at > 3 && arguments.get(at - 1).is_some_and(|option| option.eq_ignore_ascii_case(b"DB"))
+        }
         _ => at == 2,
     };
     let words = arguments.iter().enumerate().map(|(at, word)| if is_number(at) { none.as_bytes() } else { word });

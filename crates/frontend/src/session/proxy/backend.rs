@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use commands::{Args, Handler, Spec};
+use commands::{AcrossShards, Args, Handler, ReplyMerge, Spec};
 use resp::{Arguments, ReplyEnds};
 use shard::{Field, Marker, NODE_OOM, Replica, Transit, TransitClaim};
 use slot::Slot;
@@ -89,7 +89,9 @@ impl ProxyState {
     /// For a SCAN of a backend session in a cluster: the slot of its cursor. Such a SCAN is never staged, because apply
     /// does not check that the shard serves this slot.
     pub(crate) fn scanned_slot(&self, node: &Service, spec: &Spec, arguments: Arguments<'_>) -> Option<Slot> {
-        self.backend_session.as_ref().filter(|_| spec.name == "SCAN" && node.control.cluster().is_some())?;
+        self.backend_session.as_ref().filter(|_| {
+            spec.across_shards == AcrossShards::All(ReplyMerge::Page) && node.control.cluster().is_some()
+        })?;
         Args::new(arguments, 1).cursor().ok().map(keyspace::scan_slot)
     }
 

@@ -1,12 +1,11 @@
 //! The commands that a proxy client of a cluster cannot use.
 
-use commands::{FeedCommand, Handler, NodeCommand, Spec};
+use commands::{FeedCommand, Flags, Handler, NodeCommand, Spec};
 use resp::Arguments;
 
 use super::{ALL_KEYS_IN_TRANSACTION, ProxyState};
 use crate::routing::cross_slot;
 use crate::service::Service;
-use crate::session::command_kind::is_debug_digest;
 use crate::session::context::CommandContext;
 use crate::session::transaction::MultiState;
 
@@ -35,7 +34,7 @@ impl ProxyState {
             Handler::Node(NodeCommand::Save | NodeCommand::BackgroundSave) if multi.is_open() => {
                 self.is_proxy_of_other_shards(node).then_some(ALL_KEYS_IN_TRANSACTION)
             }
-            Handler::Read(_) if is_debug_digest(spec) => {
+            _ if spec.flags.contains(Flags::NEEDS_SINGLE_SHARD) => {
                 node.control.shard_map().is_none_or(|shard_map| shard_map.shards().len() > 1).then_some(NO_DIGEST)
             }
             // These run as transactions across shards.

@@ -1,7 +1,7 @@
 //! EXEC of a proxy client: forwards the queued commands on data as one transaction. The other commands run on this
 //! node, once the forwarded ones have their replies.
 
-use commands::{Handler, NodeCommand, Spec};
+use commands::{DatabaseUse, Flags, Handler, NodeCommand, Spec};
 use control::ShardMap;
 use resp::{ArgumentRanges, Arguments, Reply};
 use shard::{COMMAND_BYTES_MAX, NODE_OOM, TOO_LARGE};
@@ -102,11 +102,12 @@ impl Session {
     fn needs_coordinator(&self, transaction: &Transaction) -> bool {
         let (mut ranges, tracks_reads) = (ArgumentRanges::default(), self.tracking.tracks_reads_of(transaction));
         transaction.is_about_all_keys()
-            || transaction.proposed().any(|(spec, raw)| match spec.name {
-                "SWAPDB" => true,
-                _ if spec.is_query() => true,
-                "SORT" | "SORT_RO" => sorts_by_keys_elsewhere(stored(raw, &mut ranges)).is_some(),
-                _ => tracks_reads && matches!(spec.handler, Handler::Script(_)),
+            || transaction.proposed().any(|(spec, raw)| {
+                spec.database_use == DatabaseUse::Swap
+                    || spec.is_query()
+                    || spec.flags.contains(Flags::KEY_PATTERNS)
+                        && sorts_by_keys_elsewhere(spec, stored(raw, &mut ranges)).is_some()
+                    || tracks_reads && matches!(spec.handler, Handler::Script(_))
             })
     }
 

@@ -16,7 +16,7 @@ mod replies;
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use commands::{Flags, Handler, Spec};
+use commands::{AclCommand, ClusterCommand, Flags, Handler, NodeCommand, Spec};
 use config::Settings;
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, parse_stored};
@@ -84,17 +84,17 @@ enum Topic {
 
 impl Topic {
     fn of(spec: &Spec) -> Self {
-        match spec.name {
-            "ACL|SETUSER" | "ACL|DELUSER" | "ACL|LOAD" | "ACL|SAVE" => Self::Users,
-            "CONFIG|SET" | "CONFIG|REWRITE" | "CONFIG|RESETSTAT" => Self::Config,
-            "CLUSTER|REPLICAS" | "CLUSTER|SLAVES" | "CLUSTER|COUNT-FAILURE-REPORTS" => Self::Command,
-            "FAILOVER" | "REPLICAOF" | "SLAVEOF" => Self::Cluster,
-            "FLUSHALL" | "FLUSHDB" => Self::Flush,
-            "SHUTDOWN" => Self::Shutdown,
-            _ if matches!(spec.handler, Handler::Node(commands::NodeCommand::Admin(call)) if !call.only_reads()) => {
-                Self::Admin
-            }
-            _ if matches!(spec.handler, Handler::Cluster(_)) && spec.flags.contains(Flags::ADMIN) => Self::Cluster,
+        use AclCommand::{DeleteUser, Load, Save, SetUser};
+        use NodeCommand::{Acl, Admin, ConfigResetStat, ConfigRewrite, ConfigSet, Failover, ReplicaOf, Shutdown};
+        match spec.handler {
+            Handler::Node(Acl(SetUser | DeleteUser | Load | Save)) => Self::Users,
+            Handler::Node(ConfigSet | ConfigRewrite | ConfigResetStat) => Self::Config,
+            Handler::Node(Failover | ReplicaOf) => Self::Cluster,
+            Handler::Node(Shutdown) => Self::Shutdown,
+            Handler::Node(Admin(call)) if !call.only_reads() => Self::Admin,
+            Handler::Cluster(ClusterCommand::Replicas | ClusterCommand::CountFailureReports) => Self::Command,
+            Handler::Cluster(_) if spec.flags.contains(Flags::ADMIN) => Self::Cluster,
+            _ if spec.flushes() => Self::Flush,
             _ => Self::Command,
         }
     }
@@ -292,9 +292,7 @@ impl AuditState {
                 let known = words(2).step_by(2).filter_map(|name| config::param(std::str::from_utf8(name).ok()?));
                 line.list("names", known.map(|param| param.name.as_bytes()))
             }
-            Topic::Users
-                if matches!(spec.handler, Handler::Node(commands::NodeCommand::Acl(commands::AclCommand::SetUser))) =>
-            {
+            Topic::Users if matches!(spec.handler, Handler::Node(NodeCommand::Acl(AclCommand::SetUser))) => {
                 line.list("names", words(2).take(1))
             }
             Topic::Users => line.list("names", words(2)),

@@ -8,7 +8,6 @@ use resp::{ArgumentRanges, Arguments, Protocol, Reply};
 use shard::{COMMAND_BYTES_MAX, TOO_LARGE};
 use slot::Slot;
 
-use crate::routing::fan_out::is_about_all_keys;
 use crate::session::REQUEST_BYTES_UNCHECKED;
 use crate::session::command_kind::is_about_data;
 use crate::session::context::selected;
@@ -66,7 +65,7 @@ impl Transaction {
 
     /// Whether one of the commands is about the keys of all slots that the node serves.
     pub(crate) fn is_about_all_keys(&self) -> bool {
-        self.any(|queued| is_about_all_keys(queued.spec))
+        self.any(|queued| queued.spec.fans_out())
     }
 
     /// Whether one of the commands is about data.

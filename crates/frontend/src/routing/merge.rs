@@ -1,16 +1,15 @@
-//! Merges the shards' replies to a command that the proxy has split into parts (see `plan.rs`).
+//! Merges the shards' replies to a command that was split into parts (see `proxy/plan.rs` and `fan_out.rs`).
 
 use bytes::Bytes;
-use commands::{InPlace, QueryHost};
-use keyspace::Random;
+use commands::{InPlace, KeyPositions, QueryHost, ReplyMerge};
+use keyspace::{Random, SCAN_DONE, scan_from};
 use resp::{Reply, ReplyEnds};
 use slot::Slot;
 
 use super::key_counts;
 use crate::error_reply::{ErrorKind, exec_abort};
-use crate::routing::fan_out::{line, write_page};
 
-/// How the proxy merges the replies to the parts of a split command. Where the parts can fail independently, the first
+/// How the replies to the parts of a split command are merged. Where the parts can fail independently, the first
 /// error is the reply.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Merge {
@@ -47,7 +46,33 @@ pub(crate) enum Merge {
     Info(String),
 }
 
+impl From<ReplyMerge> for Merge {
+    /// For parts that are in the order of the command's keys and slots.
+    fn from(merge: ReplyMerge) -> Self {
+        match merge {
+            ReplyMerge::Last => Self::Last,
+            ReplyMerge::Sum => Self::Sum,
+            ReplyMerge::Join | ReplyMerge::KeyOrder => Self::Join,
+            ReplyMerge::Least => Self::Least,
+            ReplyMerge::Greatest => Self::Greatest,
+            ReplyMerge::AnySuccess => Self::AnySuccess,
+            ReplyMerge::Random => Self::Random,
+            ReplyMerge::Page => Self::Page { bound: None },
+        }
+    }
+}
+
 impl Merge {
+    /// The merge for a command whose `keys` are divided. Each part lists the positions of its keys.
+    pub(crate) fn of_split<'a>(
+        merge: ReplyMerge,
+        keys: &KeyPositions,
+        parts: impl Iterator<Item = &'a Vec<usize>>,
+    ) -> Self {
+        let indexes = |positions: &Vec<usize>| positions.iter().map(|at| (at - keys.next) / keys.step).collect();
+        if merge == ReplyMerge::KeyOrder { Self::Positions(parts.map(indexes).collect()) } else { merge.into() }
+    }
+
     /// Writes the merged reply. `replies` has one element for each part of the command. Not for a query.
     pub(crate) fn write(&self, replies: &[Bytes], seed: u64, reply: &mut Reply) {
         self.write_for(&InPlace { working_bytes_max: usize::MAX }, replies, seed, reply);
@@ -109,6 +134,33 @@ pub(crate) fn each(replies: &[u8]) -> impl Iterator<Item = &[u8]> {
         let end = ends.next(replies)?;
         Some(&replies[std::mem::replace(&mut start, end)..end])
     })
+}
+
+/// Parses a RESP header line that has the type byte `mark` and a number. Returns the number and the bytes after the
+/// line.
+pub(crate) fn line(reply: &[u8], mark: u8) -> Option<(i64, &[u8])> {
+    let rest = reply.strip_prefix(&[mark])?;
+    let end = rest.windows(2).position(|pair| pair == b"\r\n")?;
+    let number = std::str::from_utf8(&rest[..end]).ok()?.parse().ok()?;
+    Some((number, &rest[end + 2..]))
+}
+
+/// Writes a shard's SCAN reply, and caps its cursor at the start of the slot `bound`.
+fn write_page(page: &[u8], bound: Option<Slot>, reply: &mut Reply) {
+    let parts = line(page, b'*').and_then(|(_, rest)| {
+        let (length, rest) = line(rest, b'$')?;
+        let (cursor, rest) = rest.split_at_checked(usize::try_from(length).ok()?)?;
+        Some((std::str::from_utf8(cursor).ok()?.parse::<u64>().ok()?, rest.strip_prefix(b"\r\n")?))
+    });
+    let Some((cursor, keys)) = parts else { return reply.raw(page) };
+    let next = match bound.map(scan_from) {
+        Some(bound) if cursor == SCAN_DONE => bound,
+        Some(bound) => bound.min(cursor),
+        None => cursor,
+    };
+    reply.array(2);
+    reply.bulk(next.to_string());
+    reply.raw(keys);
 }
 
 fn write_transaction(replies: &[u8], reply: &mut Reply) {
@@ -217,5 +269,31 @@ mod tests {
             transaction("+OK\r\n-OOM no room\r\n+QUEUED\r\n-EXECABORT Transaction discarded\r\n"),
             "-EXECABORT Transaction discarded because of: OOM no room\r\n"
         );
+    }
+
+    fn page(page: &str, bound: Option<u16>) -> String {
+        let mut reply = Reply::new(Protocol::Resp2);
+        write_page(page.as_bytes(), bound.and_then(Slot::new), &mut reply);
+        String::from_utf8(reply.into_bytes()).unwrap()
+    }
+
+    #[test]
+    fn a_page_continues_where_the_next_shard_begins() {
+        let keys = "*1\r\n$1\r\nk\r\n";
+        let of = |cursor: u64| format!("*2\r\n${}\r\n{cursor}\r\n{keys}", cursor.to_string().len());
+        let bound = scan_from(Slot::new(7).unwrap());
+        assert_eq!(page(&of(0), None), of(0));
+        assert_eq!(page(&of(0), Some(7)), of(bound));
+        assert_eq!(page(&of(bound - 1), Some(7)), of(bound - 1));
+        assert_eq!(page(&of(bound + 1), Some(7)), of(bound));
+        assert_eq!(page(&of(bound + 1), None), of(bound + 1));
+    }
+
+    #[test]
+    fn lines_are_read_and_nonsense_is_not() {
+        assert_eq!(line(b":12\r\n", b':'), Some((12, &b""[..])));
+        assert_eq!(line(b"*2\r\n:1\r\n", b'*'), Some((2, &b":1\r\n"[..])));
+        assert_eq!(line(b":12", b':'), None);
+        assert_eq!(line(b"$1\r\nk\r\n", b'*'), None);
     }
 }
