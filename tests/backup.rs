@@ -6,6 +6,7 @@ mod live_sources;
 mod object_store;
 mod rdb_and_aof;
 pub(crate) mod recipes;
+mod replicated_sources;
 mod sequences;
 pub(crate) mod server_flags;
 pub(crate) mod tool;

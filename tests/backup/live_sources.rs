@@ -14,7 +14,7 @@ use crate::harness::tools::Valkey;
 use crate::harness::{Directory, Server, Value, relay, wait_for};
 use crate::replication::replicaof::{DEBUG, fill};
 
-fn import(source: u16, target: &Server) -> String {
+pub(super) fn import(source: u16, target: &Server) -> String {
     format!("import redis://{} --into {}", address(source), address(target.port))
 }
 
@@ -231,30 +231,4 @@ fn a_read_of_the_source_is_repeated_when_its_connection_breaks() {
     });
     Tool::new().does(&import(port, &target), &["1 of them in the target"]);
     assert!(uncut.iter().all(|(_, is_due)| !is_due.load(Ordering::Relaxed)), "{uncut:?}");
-}
-
-#[test]
-#[ignore = "needs Redis 8"]
-fn an_import_from_a_lagging_replica_waits_for_the_last_write() {
-    // With a password on the master, the import cannot ask for its offset.
-    for last_line in ["PING", "CONFIG SET requirepass secret"] {
-        let [master, source] = [(); 2].map(|()| Valkey::start_redis_8(&["--repl-diskless-sync-delay", "0"]));
-        let stall = Arc::new(std::sync::RwLock::new(()));
-        let of_relay = Arc::clone(&stall);
-        let link =
-            relay::start(master.port, move |piece| relay::find(piece, "delayed").is_none() || of_relay.read().is_ok());
-        fill(&mut source.client(), &[&format!("REPLICAOF 127.0.0.1 {link}")]);
-        wait_for("the link", || (info(&mut source.client(), "master_link_status") == "up").then_some(()));
-        let stalled = stall.write().expect("nobody has panicked");
-        fill(&mut master.client(), &["SET delayed 1", last_line]);
-        let tool = Tool::new();
-        let target = Server::start(&[]);
-        let mut running = Process::start(tool.command(&import(source.port, &target)), &tool.0.join("log"));
-        wait_for("a decision", || {
-            (running.output().contains("waiting until") || running.ended().is_some()).then_some(())
-        });
-        drop(stalled);
-        assert!(running.end().success(), "{}", running.output());
-        assert_eq!(target.client().run("GET delayed"), Value::bulk("1"));
-    }
 }

@@ -9,6 +9,7 @@
 //! MIGRATE.
 
 mod checks;
+mod failover;
 mod gaps;
 mod keys;
 mod origin;
@@ -89,6 +90,7 @@ pub fn copy(
         checked_ms: 0,
         definitions: Definitions::default(),
         surplus_users: None,
+        source_warnings: Vec::new(),
         options,
         environment,
     };
@@ -105,6 +107,8 @@ struct LiveCopy<'a> {
     definitions: Definitions,
     /// The warning about users that only the target has.
     surplus_users: Option<String>,
+    /// Why the source may have lacked writes at the last comparison.
+    source_warnings: Vec<String>,
     /// When the masters of the source were checked last.
     checked_ms: u64,
     options: CopyOptions,
@@ -196,9 +200,14 @@ impl LiveCopy<'_> {
 
     /// Compares the target with the idle source.
     fn compare(&mut self) -> Result<Comparison, String> {
-        let mut tend = |origin: &mut Origin<'_>| self.streams.iter_mut().for_each(|streams| streams.tend(origin));
-        if replica_lag::catch_up(&mut self.origin, self.environment, &mut tend)? && !self.round()? {
-            return Ok(Comparison::SourceChanged);
+        self.origin.check_whole()?;
+        self.source_warnings = self.origin.failover.check_departed(self.origin.endpoint)?;
+        if self.origin.failover.is_replica() {
+            let mut tend = |origin: &mut Origin<'_>| self.streams.iter_mut().for_each(|streams| streams.tend(origin));
+            self.source_warnings.extend(replica_lag::catch_up(&mut self.origin, self.environment, &mut tend)?);
+            if !self.round()? {
+                return Ok(Comparison::SourceChanged);
+            }
         }
         // Without replication streams, this scan is unnecessary: the last round was a SCAN pass that found no
         // difference.
@@ -292,6 +301,7 @@ impl LiveCopy<'_> {
                 .into_iter()
                 .chain(self.keys.uncompared.clone())
                 .chain(self.surplus_users.clone())
+                .chain(self.source_warnings.clone())
                 .collect(),
             databases,
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use resp::Value;
 
+use super::failover::FailoverWatch;
 use crate::key_command::show_key;
 use crate::remote::info::{DatabaseSize, InfoFields};
 use crate::remote::layout::{Endpoint, Layout};
@@ -23,6 +24,8 @@ pub(super) struct Origin<'a> {
     run_ids: Vec<Option<String>>,
     /// Whether the source supports PEXPIRETIME, which came with Redis 7. PTTL gives the expiry time only approximately.
     pub(super) has_exact_expiry: bool,
+    /// Unused for a cluster, whose layout shows a failover.
+    pub(super) failover: FailoverWatch,
 }
 
 /// A key's serialized value and expiry time, as read from the source.
@@ -42,7 +45,8 @@ impl<'o> Origin<'o> {
         let layout = endpoint.layout()?;
         let open = |address: &String| connect(endpoint, address, layout.is_cluster);
         let (masters, run_ids) = layout.masters.iter().map(open).collect::<Result<_, String>>()?;
-        let mut origin = Self { endpoint, layout, masters, run_ids, has_exact_expiry: true };
+        let mut origin =
+            Self { endpoint, layout, masters, run_ids, has_exact_expiry: true, failover: FailoverWatch::default() };
         origin.check_whole()?;
         Ok(origin)
     }
@@ -66,7 +70,14 @@ impl<'o> Origin<'o> {
         ask: impl Fn(&mut Link) -> Result<T, String>,
     ) -> Result<T, String> {
         let attempt = |link: &mut Link| link.select(database).and_then(|()| ask(link));
-        attempt(&mut self.masters[master]).or_else(|_| attempt(self.revive(master)?))
+        let read = attempt(&mut self.masters[master]).or_else(|_| attempt(self.revive(master)?))?;
+        // A replica takes over the data of a master that has restarted empty. Check that AFTER the read, and BEFORE the
+        // target loses what may be the last copy.
+        if self.failover.is_replica() {
+            self.failover
+                .observe(&self.endpoint.address, &InfoFields::ask(&mut self.masters[master], "replication")?)?;
+        }
+        Ok(read)
     }
 
     /// Calls [`Self::revive`] for each master.
@@ -79,22 +90,21 @@ impl<'o> Origin<'o> {
     /// or during resharding.
     pub(super) fn check_whole(&mut self) -> Result<(), String> {
         let seed = &self.endpoint.address;
+        let changed = || format!("the cluster of {seed} has had a failover or a resharding during the copy");
         if self.endpoint.layout()? != self.layout {
-            return Err(format!("the cluster of {seed} has had a failover or a resharding during the copy"));
+            return Err(changed());
         }
         self.revive_all()?;
         for link in &mut self.masters {
             let (info, address) = (InfoFields::ask(link, "default")?, link.address().to_owned());
-            if info.field("master_link_status") == Some("down") {
-                return Err(format!(
-                    "{address} is a replica without a link to its master, so its data may be old: name the master"
-                ));
-            }
             if info.field("loading") == Some("1") {
                 return Err(format!("{address} is still loading its data"));
             }
             if !self.layout.is_cluster {
-                continue;
+                return self.failover.observe(&address, &info);
+            }
+            if info.field("master_link_status") == Some("down") {
+                return Err(changed());
             }
             let nodes = link.ask(&[b"CLUSTER", b"NODES"])?;
             let nodes = String::from_utf8_lossy(nodes.as_bytes().unwrap_or_default());

@@ -15,19 +15,20 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 /// The longest chain of replicas that is followed up to its master.
 const CHAIN_MAX: usize = 8;
 
-/// Returns whether the source is a replica, which may have changed meanwhile. Calls `tend` while it waits.
+/// Calls `tend` while it waits. Returns a warning if the master cannot confirm the result.
 pub(super) fn catch_up(
     origin: &mut Origin<'_>,
     environment: &dyn Environment,
     tend: &mut dyn FnMut(&mut Origin<'_>),
-) -> Result<bool, String> {
+) -> Result<Option<String>, String> {
     let info = InfoFields::ask(origin.revive(0)?, "default")?;
-    let Some((master, mut offset)) = master_address(&info).zip(info.number(OFFSET)) else { return Ok(false) };
-    let wanted = match master_offset(origin.endpoint, &info) {
+    let Some((master, mut offset)) = master_address(&info).zip(info.number(OFFSET)) else { return Ok(None) };
+    let confirmed = master_offset(origin.endpoint, &info);
+    let wanted = match confirmed {
         Some(wanted) => wanted,
         // Cairn's heartbeats move no offset, but its link is down as soon as they are missing.
         None if info.field("raft_role").is_some_and(|role| role != "leader") => offset,
-        // The master's next PING arrives behind all its writes.
+        // The master's next PING shows that the link has not stalled. It may still be slow.
         None => offset.saturating_add(1),
     };
     let source = &origin.endpoint.address;
@@ -47,7 +48,12 @@ pub(super) fn catch_up(
             progress_ms = environment.now_ms();
         }
     }
-    Ok(true)
+    Ok(confirmed.is_none().then(|| {
+        format!(
+            "{source} is a replica, and its master {master} cannot be asked with this login. If the replica lags, the \
+             copy LACKS the last writes: compare {OFFSET} on both, or import from the master"
+        )
+    }))
 }
 
 /// `None` if the server is no replica.
@@ -59,7 +65,7 @@ fn master_address(info: &InfoFields) -> Option<String> {
 fn master_offset(endpoint: &Endpoint, replica: &InfoFields) -> Option<u64> {
     let mut address = master_address(replica)?;
     for _ in 0..CHAIN_MAX {
-        let info = InfoFields::ask(&mut endpoint.open(&address).ok()?, "default").ok()?;
+        let info = endpoint.info_of(&address).ok()?;
         // From this machine, the address may lead to another server.
         if info.field("master_replid") != replica.field("master_replid") {
             return None;

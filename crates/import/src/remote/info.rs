@@ -47,6 +47,15 @@ impl InfoFields {
         self.text.split(',').any(|pair| pair.strip_prefix("state=") == Some(state))
     }
 
+    /// The addresses of the server's replicas. A tool such as this one has no port, and is left out.
+    pub(crate) fn replica_addresses(&self) -> impl Iterator<Item = String> {
+        self.text.lines().filter_map(|line| {
+            let (ip, rest) = line.strip_prefix("slave")?.split_once(":ip=")?.1.split_once(",port=")?;
+            let port = rest.split(',').next()?.parse::<u16>().ok().filter(|port| *port != 0)?;
+            Some(hostport::join(ip, port))
+        })
+    }
+
     pub(crate) fn number(&self, name: &str) -> Option<u64> {
         self.field(name)?.parse().ok()
     }

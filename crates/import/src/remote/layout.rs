@@ -35,6 +35,11 @@ impl Endpoint {
         self.layout().map(drop)
     }
 
+    /// Asks another server for its INFO, with the same login.
+    pub(crate) fn info_of(&self, address: &str) -> Result<InfoFields, String> {
+        InfoFields::ask(&mut self.open(address).map_err(|why| why.to_string())?, "default")
+    }
+
     /// Asks the node at the endpoint's address for the list of masters.
     pub(crate) fn layout(&self) -> Result<Layout, String> {
         Layout::discover(&mut self.open(&self.address).map_err(|why| why.to_string())?)
