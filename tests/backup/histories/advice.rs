@@ -1,9 +1,10 @@
 //! What the tools tell an operator about other histories.
 
-use super::moment;
+use super::{Follower, copy_disk, moment, roll_back};
 use crate::backup::tool::Tool;
-use crate::harness::Server;
 use crate::harness::nodes::{Nodes, address};
+use crate::harness::{Server, wait_for};
+use crate::operations::admin_cli::Admin;
 use crate::replication::replicaof::fill;
 
 #[test]
@@ -40,4 +41,20 @@ fn a_backup_of_another_server_warns_once() {
         said.contains("WARNING: the data does not continue")
     };
     assert_eq!([0, 0, 1, 1].map(warns), [false, false, true, false]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_continuous_backup_exits_if_it_cannot_copy_a_shard_that_takes_writes() {
+    let tool = Tool::new();
+    let directives = ["admin-port FREE-PORT", "cluster-node-timeout 2000", "cluster-require-full-coverage no"];
+    let mut nodes = Nodes::create_with(3, 0, &directives);
+    let admin = Admin::of(&nodes.list[..1]);
+    admin.await_well();
+    let mut follower = Follower::start(&tool, nodes.list[0].port);
+    let shard = follower.catalog().backups[0].manifest.shards[0].id.clone();
+    nodes.list[1..].iter_mut().for_each(Server::kill);
+    wait_for("the recovery of one shard", || (admin.run(&format!("recover {shard} --force")).0 == 0).then_some(()));
+    follower.await_line("NO shard is copied");
+    assert!(!follower.1.end().success());
 }

@@ -191,6 +191,15 @@ impl<'a> Source<'a> {
         }
     }
 
+    /// Whether the leader of some shard answers now.
+    pub(super) fn has_any_leader(&mut self) -> bool {
+        self.listed.clone().iter().any(|shard| {
+            let words = [b"SHARDCOPY", &b"COUNT"[..], shard.id.as_bytes()];
+            let addresses = distinct([&self.endpoint.address].into_iter().chain(&shard.addresses));
+            addresses.iter().any(|address| self.call(address, &words).is_ok())
+        })
+    }
+
     /// Makes a node's listing the current one, and completes it.
     fn adopt(&mut self, address: &str, mut listed: ShardListing) -> Result<ShardListing, CopyError> {
         // Ask AFTER the listing, so that the listed users are not newer than their time.

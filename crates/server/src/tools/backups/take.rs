@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use admin::cli::BackupArguments;
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use backup::{Backup, Catalog, RetentionPolicy, format_timestamp};
 use import::{Endpoint, Environment as _};
 
@@ -26,6 +26,8 @@ const TIMEOUT_SECONDS: u32 = 30;
 const FOLLOW_EVERY: Duration = Duration::from_millis(500);
 /// The pause before a failed backup is retried.
 const BEGIN_AGAIN_AFTER: Duration = Duration::from_secs(5);
+/// `--follow` exits when it has not copied a shard that takes writes for this long.
+const UNCOPIED_MS_MAX: u64 = 20_000;
 /// The number of `--follow` rounds between two uploads to the object store.
 const UPLOAD_EVERY_ROUNDS: u32 = 10;
 
@@ -128,12 +130,19 @@ impl BackupJob<'_> {
             }
         };
         terminal.print_status(&format!("{reason}: another backup begins"));
+        let mut uncopied_since_ms = None;
         loop {
             self.check_upload();
             self.publish(&running.saved);
             terminal.check_interrupt().map_err(anyhow::Error::msg)?;
             match OpenBackup::begin_with_retries(&mut self.source, directory) {
                 Ok(next) => return Ok(Some(next)),
+                Err(CopyError::NoLeader(why)) if self.source.has_any_leader() => {
+                    let why = format!("NO shard is copied, because a new backup needs all of them, and {why}");
+                    let since_ms = *uncopied_since_ms.get_or_insert_with(|| terminal.now_ms());
+                    ensure!(terminal.now_ms().saturating_sub(since_ms) < UNCOPIED_MS_MAX, why);
+                    self.of_source.record(Some(why), terminal);
+                }
                 Err(why) => self.retry_after(why)?,
             }
             terminal.pause(BEGIN_AGAIN_AFTER);
