@@ -169,7 +169,7 @@ impl Manifest {
         self.marked_time_ms(JOINED)
     }
 
-    fn marked_time_ms(&self, prefix: &str) -> Option<u64> {
+    pub(crate) fn marked_time_ms(&self, prefix: &str) -> Option<u64> {
         self.files.iter().find_map(|file| file.path.strip_prefix(prefix)?.parse().ok())
     }
 
@@ -226,6 +226,8 @@ impl Manifest {
         let is_common_past =
             self.is_related_to(other) && time_ms < forked_ms.unwrap_or_else(|| self.begun_ms.max(other.begun_ms));
         !self.shares_shard(other) && !is_common_past
+            || self.is_clone_of(other, time_ms)
+            || other.is_clone_of(self, time_ms)
     }
 
     pub(crate) fn forks(&self) -> impl Iterator<Item = &Fork> {

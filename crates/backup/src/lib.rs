@@ -29,6 +29,7 @@
 //! This crate handles files only. It knows nothing about servers, or about the contents of snapshots and entries.
 
 mod catalog;
+mod clones;
 mod counts;
 mod digest;
 mod error;
@@ -49,6 +50,7 @@ mod verify;
 mod writer;
 
 pub use catalog::{Backup, Catalog, cluster_file};
+pub use clones::clone_file;
 pub use counts::KeyCounts;
 pub use digest::ShardDigest;
 pub use error::Error;

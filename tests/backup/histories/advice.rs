@@ -58,3 +58,17 @@ fn a_continuous_backup_exits_if_it_cannot_copy_a_shard_that_takes_writes() {
     follower.await_line("NO shard is copied");
     assert!(!follower.1.end().success());
 }
+
+#[test]
+fn a_restore_asks_between_a_server_and_its_clone() {
+    let tool = Tool::new();
+    let [mut original, mut clone] = [(); 2].map(|()| Server::start(&[]));
+    fill(&mut original.client(), &["SET a common"]);
+    roll_back(&mut clone, &copy_disk(&mut original));
+    fill(&mut clone.client(), &["SET a staging"]);
+    fill(&mut original.client(), &["SET a production"]);
+    let at = moment();
+    tool.does(&format!("backup backups --from {}", address(clone.port)), &[]);
+    tool.does(&format!("backup backups --from {}", address(original.port)), &["does not continue"]);
+    tool.fails(&format!("restore backups --files out --at {at}"), &["two servers or clusters ran"]);
+}

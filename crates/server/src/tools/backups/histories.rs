@@ -11,12 +11,14 @@ use slot::SlotSet;
 use super::rebuild::Rebuilt;
 use super::short_id;
 
+/// A new backup compares its logs with those of this many earlier ones.
+const CLONE_CHECKS_MAX: usize = 4;
 /// The search for a time outside of all gaps ends after this many.
 const OVERLAPPING_GAPS_MAX: usize = 64;
 
 /// Reads the logs that were written, and lists their forks in the manifest. A rollback counts if an earlier backup in
-/// the same directory proves it.
-pub(super) fn record_forks(writer: &Writer, manifest: &mut Manifest) -> Result<(), backup::Error> {
+/// the same directory proves it. Also marks the earlier backups that are of a clone.
+pub(super) fn record_forks(writer: &mut Writer, manifest: &mut Manifest) -> Result<(), backup::Error> {
     let catalog = Catalog::open(writer.folder().parent().expect("a backup lies in a directory"))?;
     for shard in &mut manifest.shards {
         let log = writer.log(&format!("{}/log", shard.id))?;
@@ -27,6 +29,12 @@ pub(super) fn record_forks(writer: &Writer, manifest: &mut Manifest) -> Result<(
         };
         let forks = changes.iter().filter(|change| change.is_fork || is_rollback(change)).map(|change| change.fork);
         shard.forks = forks.collect();
+        for earlier in catalog.live().into_iter().rev().take(CLONE_CHECKS_MAX) {
+            let marker = backup::clone_file(writer.log(&format!("{}/log", shard.id))?, shard, earlier);
+            if let Some(name) = marker.ok().flatten().filter(|name| !writer.has(name)) {
+                writer.create(&name)?;
+            }
+        }
     }
     Ok(())
 }

@@ -75,7 +75,7 @@ pub(super) async fn rescue(
     if let Some(group) = held.cluster {
         writer.create(&cluster_file(&group.to_string()))?;
     }
-    record_forks(&writer, &mut manifest)?;
+    record_forks(&mut writer, &mut manifest)?;
     writer.save(&mut manifest)?;
     let (written, all) = (Backup { path: writer.folder().to_owned(), manifest }, Catalog::open(output)?);
     let coverage = show_coverage(&Selection::of(&written).missing_slots());

@@ -84,10 +84,13 @@ pub(crate) fn take(arguments: &BackupArguments, from: Endpoint, terminal: &Termi
     running.describe()
 }
 
-/// Warns if a new backup has nothing in common with the one before it.
+/// Warns if a new backup does not continue the one before it.
 fn warn_of_unrelated_source(new: &Backup, catalog: &Catalog, terminal: &Terminal) {
     let previous = catalog.live().into_iter().rfind(|backup| backup.name() != new.name());
-    if let Some(previous) = previous.filter(|previous| !previous.manifest.is_related_to(&new.manifest)) {
+    let is_other = |previous: &&Backup| {
+        !new.manifest.is_related_to(&previous.manifest) || new.manifest.is_clone_of(&previous.manifest, u64::MAX)
+    };
+    if let Some(previous) = previous.filter(is_other) {
         terminal.print_status(&format!(
             "WARNING: the data does not continue that of the backup {}: the source was made anew, or is another \
              server or cluster. Check --from",

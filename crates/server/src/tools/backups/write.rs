@@ -301,7 +301,7 @@ impl OpenBackup {
         self.record_listing(listed)?;
         self.manifest.reaches_ms = reaches_ms.max(self.manifest.reaches_ms);
         if !self.is_committed() {
-            record_forks(&self.writer, &mut self.manifest).map_err(failed)?;
+            record_forks(&mut self.writer, &mut self.manifest).map_err(failed)?;
             record_removed_shards(&mut self.writer, &self.manifest).map_err(failed)?;
             if source.discarded_ms > self.manifest.earliest_ms() {
                 self.writer.create(&backup::joined_file(source.discarded_ms)).map_err(failed)?;
