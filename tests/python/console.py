@@ -73,7 +73,8 @@ def drive():
     use("#confirm")
     until("the next master", lambda: text(leader) != before and text(leader) in plan)
     until("the event", lambda: f"{text(leader)} leads shard" in text("#events"))
-    until("a chart", lambda: evaluate("Chart.getChart('memory-chart').data.datasets[0].data.at(-1)?.y"))
+    until("a chart", lambda: evaluate("document.querySelector('#memory-chart .line')?.getTotalLength()"))
+    assert not text("#memory").startswith("0 B")
 
     address = text("#nodes a")
     use("#nodes a")

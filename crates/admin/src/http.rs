@@ -43,14 +43,13 @@ const CALLS: [&str; 11] = [
     "replace",
 ];
 /// The console's scripts, by path.
-const SCRIPTS: [(&str, &str); 7] = [
+const SCRIPTS: [(&str, &str); 6] = [
     ("/api.js", include_str!("../console/api.js")),
     ("/charts.js", include_str!("../console/charts.js")),
     ("/console.js", include_str!("../console/console.js")),
     ("/dom.js", include_str!("../console/dom.js")),
     ("/health.js", include_str!("../console/health.js")),
     ("/tables.js", include_str!("../console/tables.js")),
-    ("/vendor/chart.min.js", include_str!("../console/vendor/chart.min.js")),
 ];
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";

@@ -7,7 +7,7 @@ use crate::{assert_none, tree};
 const HOSTS: &[&str] = &["www.apache.org", "raft.github.io", "redis.io", "valkey.io", "github.com", "rustup.rs"];
 
 /// Files with third-party text.
-const FOREIGN: [&str; 3] = ["LICENSE", "Cargo.lock", "crates/admin/console/vendor/chart.min.js"];
+const FOREIGN: [&str; 2] = ["LICENSE", "Cargo.lock"];
 
 #[test]
 fn lines_end_where_their_text_ends() {
@@ -62,8 +62,9 @@ fn links_go_to_few_hosts() {
                 let web = line[..at].ends_with("http") || line[..at].ends_with("https");
                 // A name without a dot is a placeholder for a peer, or this machine.
                 let local = !host.contains('.') || host == "127.0.0.1";
-                // SVG files name their XML namespace by a URL, which is no link.
-                let is_namespace = line[..at].ends_with("xmlns=\"http");
+                // SVG names its XML namespace by a URL, which is no link.
+                let is_namespace =
+                    ["xmlns=\"http", "createElementNS(\"http"].iter().any(|start| line[..at].ends_with(start));
                 if web && !local && !is_namespace && !HOSTS.contains(&host.as_str()) {
                     wrong.push(format!("{}:{}: {host}", file.path, number + 1));
                 }
