@@ -237,3 +237,29 @@ fn what_is_protected_is_refused_in_valkeys_words() {
         assert!(refused.contains(why), "{refused}");
     }
 }
+
+#[test]
+fn logins_and_changes_on_the_sentinel_port_are_recorded() {
+    let port = crate::harness::server::free_port();
+    let server = Server::start(&["--audit-log-file", "audit.log", "--sentinel-port", &port.to_string()]);
+    assert_eq!(server.client().run("ACL SETUSER app on >sesame"), Value::ok());
+    let mut client = Client::connect(port);
+    for line in ["SENTINEL RESET *", "SHUTDOWN", "AUTH hush app", "AUTH app sesame", "PING", "SENTINEL RESET *"] {
+        client.run(line);
+    }
+    let recorded = wait_for("the last line", || {
+        let all = lines(&server.directory().join("audit.log"));
+        let recorded: Vec<String> = all.iter().filter(|line| line["port"] == "sentinel").map(short).collect();
+        recorded.last()?.starts_with("refused").then_some(recorded)
+    });
+    assert_eq!(
+        recorded,
+        [
+            "cluster sentinel|reset default ok",
+            "shutdown shutdown default error ERR",
+            "login denied",
+            "login app ok",
+            "refused sentinel|reset app denied"
+        ]
+    );
+}

@@ -18,6 +18,7 @@ use resp::{Decoded, Limits, Protocol, Reply, RequestDecoder};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::broadcast;
 
+use crate::audit::RecordAudit;
 use crate::session::{Facts, Next, Session};
 
 /// How often the masters' state is checked for changes while there are subscribers.
@@ -74,6 +75,7 @@ pub struct SentinelServer<W: Watcher, C: Clock> {
     watcher: W,
     config: Config,
     clock: C,
+    audit: RecordAudit,
     /// The facts about the process for INFO. The counters are filled in on each call.
     process: Process,
     started_ms: u64,
@@ -89,12 +91,13 @@ pub struct SentinelServer<W: Watcher, C: Clock> {
 
 impl<W: Watcher, C: Clock> SentinelServer<W, C> {
     /// Creates the server. `process` has the ids, the port and the version for INFO.
-    pub fn new(watcher: W, config: Config, clock: C, process: Process) -> Rc<Self> {
+    pub fn new(watcher: W, config: Config, clock: C, process: Process, audit: RecordAudit) -> Rc<Self> {
         let started_ms = clock.wall_ms();
         Rc::new(Self {
             watcher,
             config,
             clock,
+            audit,
             process,
             started_ms,
             events: broadcast::Sender::new(EVENTS_MAX),
@@ -250,6 +253,7 @@ impl<W: Watcher, C: Clock> Connection<'_, W, C> {
                 inline_max_bytes: ARGUMENT_BYTES_MAX,
                 authenticated: self.session.is_authenticated,
             };
+            let mark = self.reply.mark();
             let next = match decoder.decode(&input[start..], &limits) {
                 Err(error) => {
                     self.reply.protocol_error(error);
@@ -271,7 +275,11 @@ impl<W: Watcher, C: Clock> Connection<'_, W, C> {
                     next
                 }
             };
-            self.follow(next, stream).await?;
+            let followed = self.follow(next, stream).await;
+            if let Some(event) = self.session.audited.take() {
+                event.record(&self.server.audit, &self.session.address, self.reply.since(mark));
+            }
+            followed?;
             if self.reply.len() > REPLY_BYTES_MAX {
                 self.flush(stream).await?;
             }

@@ -7,6 +7,8 @@ use config::Users;
 use keyspace::matches_glob;
 use resp::{Arguments, Protocol, Reply};
 
+use crate::audit::AuditEvent;
+
 /// The maximum number of a client's channel and pattern subscriptions, and the maximum length of a channel or pattern.
 const SUBSCRIPTIONS_MAX: usize = 256;
 const CHANNEL_BYTES_MAX: usize = 1024;
@@ -45,7 +47,7 @@ pub(crate) struct Facts<'a> {
 /// The state of one client of a Sentinel: its login, its name and its subscriptions.
 pub(crate) struct Session {
     id: u64,
-    address: String,
+    pub(crate) address: String,
     name: String,
     /// Whether the client has logged in, or needs no login.
     pub(crate) is_authenticated: bool,
@@ -53,6 +55,8 @@ pub(crate) struct Session {
     user: Vec<u8>,
     channels: BTreeSet<Vec<u8>>,
     patterns: BTreeSet<Vec<u8>>,
+    /// Set if the last command belongs in the audit log.
+    pub(crate) audited: Option<AuditEvent>,
 }
 
 impl Session {
@@ -66,6 +70,7 @@ impl Session {
             user: b"default".to_vec(),
             channels: BTreeSet::new(),
             patterns: BTreeSet::new(),
+            audited: None,
         }
     }
 
@@ -98,18 +103,9 @@ impl Session {
     /// Runs a command.
     pub(crate) fn run(&mut self, arguments: Arguments<'_>, facts: &Facts<'_>, reply: &mut Reply) -> Next {
         let name = String::from_utf8_lossy(arguments.name()).to_ascii_lowercase();
-        let Some(user) = facts.users.find(&self.user) else { return Next::Close };
-        // Every login may find the master. Whatever changes something needs the permission for one of `commands`.
-        let if_allowed = |commands: &[&str], next: Next, reply: &mut Reply| {
-            if user.may_call_any(commands, arguments) {
-                return next;
-            }
-            let (user, needed) = (String::from_utf8_lossy(user.name()), commands[0].to_ascii_lowercase());
-            reply.error(format!(
-                "NOPERM User {user} has no permissions to run this '{name}' command: it needs +{needed}"
-            ));
-            Next::Command
-        };
+        if self.has_lost_user(facts.users) {
+            return Next::Close;
+        }
         if !self.is_authenticated && !matches!(name.as_str(), "auth" | "hello" | "quit") {
             reply.error(NOAUTH);
             return Next::Command;
@@ -133,7 +129,7 @@ impl Session {
             ("ping", 2) => reply.bulk(arguments.get(1).unwrap_or_default()),
             ("sentinel", _) => {
                 if let Some(request) = run(facts.watched, arguments, reply) {
-                    return if_allowed(OPERATOR_COMMANDS, Next::SentinelRequest(request), reply);
+                    return self.permit(Next::SentinelRequest(request), arguments, facts.users, reply);
                 }
             }
             ("info", _) => write_info(facts.watched, facts.process, arguments, reply),
@@ -141,7 +137,7 @@ impl Session {
             ("subscribe" | "psubscribe", 2..) => self.subscribe(&name, arguments, reply),
             ("unsubscribe" | "punsubscribe", _) => self.unsubscribe(&name, arguments, reply),
             ("publish", 3) if arguments.get(1) == Some(HELLO.as_bytes()) => {
-                return if_allowed(&["PUBLISH"], Next::Hello(text(arguments, 2)), reply);
+                return self.permit(Next::Hello(text(arguments, 2)), arguments, facts.users, reply);
             }
             ("publish", 3) => reply.error("ERR Only HELLO messages are accepted by Sentinel instances."),
             ("auth", 2 | 3) => return self.auth(arguments, facts.users, reply),
@@ -155,7 +151,7 @@ impl Session {
             ("acl", 2) if arguments.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"whoami")) => {
                 reply.bulk(&self.user)
             }
-            ("shutdown", _) => return if_allowed(&["SHUTDOWN"], Next::Stop, reply),
+            ("shutdown", _) => return self.permit(Next::Stop, arguments, facts.users, reply),
             ("quit", _) => {
                 reply.ok();
                 return Next::Close;
@@ -165,6 +161,26 @@ impl Session {
             }
             _ => reply.error(format!("ERR unknown command '{}': this port answers as a Sentinel", text(arguments, 0))),
         }
+        Next::Command
+    }
+
+    /// Checks the permission for a change, and has it audited. Every login may find the master.
+    fn permit(&mut self, change: Next, arguments: Arguments<'_>, users: &Users, reply: &mut Reply) -> Next {
+        let name = text(arguments, 0).to_ascii_lowercase();
+        let (permissions, event, command): (&[&str], _, _) = match change {
+            // Sentinels send these all the time.
+            Next::Hello(_) => (&["PUBLISH"], None, name.clone()),
+            Next::Stop => (&["SHUTDOWN"], Some("shutdown"), name.clone()),
+            _ => (OPERATOR_COMMANDS, Some("cluster"), format!("{name}|{}", text(arguments, 1).to_ascii_lowercase())),
+        };
+        let user = String::from_utf8_lossy(&self.user).into_owned();
+        if users.find(&self.user).is_some_and(|user| user.may_call_any(permissions, arguments)) {
+            self.audited = event.map(|name| AuditEvent { name, user, command });
+            return change;
+        }
+        let needed = permissions[0].to_ascii_lowercase();
+        reply.error(format!("NOPERM User {user} has no permissions to run this '{name}' command: it needs +{needed}"));
+        self.audited = Some(AuditEvent { name: "refused", user, command });
         Next::Command
     }
 
@@ -227,6 +243,8 @@ impl Session {
     }
 
     fn log_in(&mut self, users: &Users, user: &[u8], password: &[u8]) -> bool {
+        let known = users.find(user).map(|_| String::from_utf8_lossy(user).into_owned());
+        self.audited = Some(AuditEvent { name: "login", user: known.unwrap_or_default(), command: String::new() });
         let Some(user) = users.log_in(user, password) else { return false };
         self.is_authenticated = true;
         self.user = user.name().to_vec();

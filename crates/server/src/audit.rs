@@ -108,6 +108,11 @@ impl AuditLog {
         }
     }
 
+    /// [`Self::record`], for a Sentinel port.
+    pub(crate) fn into_recorder(self) -> sentinel::RecordAudit {
+        Box::new(move |event, texts| self.record(event, texts))
+    }
+
     /// Asks the writer thread to reopen the file, which may have been moved.
     pub(crate) fn reopen(&self) {
         self.shared.is_moved.store(true, Ordering::Relaxed);

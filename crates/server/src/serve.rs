@@ -126,7 +126,7 @@ fn run(
         let Started { node, store, left_at } = start_node(config, member_index, store_options, &tls, &audit).await?;
         // Write it AFTER `dir` is locked, so that a refused second start leaves the file of the running server.
         let _pid_file = files::PidFile::write(&settings.pidfile);
-        port::start(asked_as_sentinel, config, &node).context("starting the thread for Sentinel clients")?;
+        port::start(asked_as_sentinel, config, &node, audit.clone()).context("starting the thread for Sentinel clients")?;
         operators.serve(config, &node).context("starting the thread for operators")?;
         let unix = unix.map(|listener| Ok::<_, anyhow::Error>((listener, files::absolute(&settings.unixsocket)?)));
         let mut acceptor = Acceptor::new(clients, unix.transpose()?)?;

@@ -12,6 +12,7 @@ use raft::Clock;
 use sentinel::{RequestOutcome, SentinelRequest, SentinelServer, SentinelState, Watcher};
 use tokio::io::AsyncWriteExt as _;
 
+use crate::audit::AuditLog;
 use crate::net::acceptor::{Activity, Ports, serve_each};
 use crate::net::stream::Stream;
 use crate::process::clock::SystemClock;
@@ -53,7 +54,7 @@ impl Watcher for NodeWatcher {
 }
 
 /// Starts a thread that serves Sentinel clients on these listeners. Does nothing if there are none.
-pub(crate) fn start(listeners: Ports, config: &Config, node: &Node) -> io::Result<()> {
+pub(crate) fn start(listeners: Ports, config: &Config, node: &Node, audit: AuditLog) -> io::Result<()> {
     if listeners.all().next().is_none() {
         return Ok(());
     }
@@ -61,7 +62,8 @@ pub(crate) fn start(listeners: Ports, config: &Config, node: &Node) -> io::Resul
     let work = move || -> std::pin::Pin<Box<dyn Future<Output = ()>>> {
         Box::pin(async move {
             let process = process(config.current().sentinel_port, node.watched().id);
-            let server = SentinelServer::new(NodeWatcher(node), config.clone(), SystemClock, process);
+            let server =
+                SentinelServer::new(NodeWatcher(node), config.clone(), SystemClock, process, audit.into_recorder());
             serve(listeners, server, config).await;
         })
     };

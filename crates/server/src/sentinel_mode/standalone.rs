@@ -71,9 +71,10 @@ pub(crate) fn run(call: SentinelCommand) -> anyhow::Result<()> {
     let (ended, has_ended) = oneshot::channel();
     let work = {
         let (config, stop, stopped) = (config.clone(), Arc::clone(&stop), Arc::clone(&stopped));
+        let audit = audit.clone();
         move || -> Pin<Box<dyn Future<Output = ()>>> {
             Box::pin(async move {
-                watch(listeners, &config, sentinel, &home, file, (stop, stopped)).await;
+                watch(listeners, &config, sentinel, &home, file, audit, (stop, stopped)).await;
                 // The receiver may already be gone.
                 let _ = ended.send(());
             })
@@ -134,12 +135,14 @@ async fn watch(
     lines: Sentinel,
     home: &Path,
     file: Option<PathBuf>,
+    audit: AuditLog,
     (stop, asks_to_stop): (Arc<Notify>, Arc<Notify>),
 ) {
     let (port, id) = (config.current().client_port(), lines.id.clone());
     let watch =
         Watch::new(lines, port, SystemClock, stream::connect, resolve, Box::new(move || asks_to_stop.notify_one()));
-    let server = SentinelServer::new(Rc::clone(&watch), config.clone(), SystemClock, process(port, id));
+    let server =
+        SentinelServer::new(Rc::clone(&watch), config.clone(), SystemClock, process(port, id), audit.into_recorder());
     drop(spawn(serve(listeners, server, config.clone())));
     drop(spawn(Rc::clone(&watch).run()));
     let mut voters = Voters::new(home, config);
