@@ -10,14 +10,19 @@ use crate::authorities::Authorities;
 use crate::file::{about, certificate_sections};
 use crate::identity::Identity;
 use crate::provider::provider;
+use crate::revocation::Revocations;
 use crate::verifier::{Peer, Verifier};
 
 /// Trusts the CAs in `authorities_file`, or else the system's CAs. Presents `identity` if the server asks for a
-/// certificate.
+/// certificate. Refuses the certificates that `crl_file` lists.
 ///
 /// # Errors
-/// If the file cannot be used, or no CA is found.
-pub fn client_config(authorities_file: Option<&Path>, identity: Option<Identity>) -> io::Result<ClientConfig> {
+/// If a file cannot be used, or no CA is found.
+pub fn client_config(
+    authorities_file: Option<&Path>,
+    crl_file: Option<&Path>,
+    identity: Option<Identity>,
+) -> io::Result<ClientConfig> {
     let listed = match authorities_file {
         Some(file) => {
             let sections = certificate_sections(file).map_err(io::Error::other)?;
@@ -28,7 +33,8 @@ pub fn client_config(authorities_file: Option<&Path>, identity: Option<Identity>
         }
         None => rustls_native_certs::load_native_certs().certs,
     };
-    let mut authorities = Authorities::default();
+    let revocations = crl_file.map(Revocations::read).transpose().map_err(io::Error::other)?;
+    let mut authorities = Authorities::with_revocations(revocations.unwrap_or_default());
     // A large bundle often has a certificate that cannot be parsed. That one is not trusted.
     listed.iter().for_each(|der| drop(authorities.add(der)));
     if authorities.is_empty() {

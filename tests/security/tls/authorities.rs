@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use super::{Authority, open_tls};
+use crate::backup::tool::Tool;
 use crate::harness::server::CAIRN;
 use crate::harness::{Value, outside_program, wait_for};
 
@@ -40,6 +41,13 @@ fn a_client_is_refused_once_the_revocation_list_has_its_certificate() {
     assert!(!is_admitted("client"));
     assert_eq!(client.call(&[b"CONFIG", b"SET", b"tls-crl-file", b""]), Value::ok());
     assert!(is_admitted("client"));
+
+    let [cacert, crl, cert, key] = ["ca.crt", "ca.crl", "other.crt", "other.key"].map(|file| authority.path(file));
+    let backup = format!("backup b --from 127.0.0.1:{port} --cacert {cacert} --crl {crl} --cert {cert} --key {key}");
+    Tool::new().does(&backup, &[]);
+    ca(&["-revoke", "server.crt"]);
+    publish();
+    Tool::new().fails(&backup, &["revoked"]);
 }
 
 #[test]

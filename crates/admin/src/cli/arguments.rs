@@ -61,6 +61,9 @@ pub(super) struct Options {
     /// Use TLS, and trust the CA certificates in this file
     #[arg(long, global = true, env = "CAIRNADMIN_CACERT", value_name = "FILE")]
     pub(super) cacert: Option<PathBuf>,
+    /// Refuse the certificates that the revocation lists in this file name
+    #[arg(long, global = true, env = "CAIRNADMIN_CRL", value_name = "FILE", requires = "cacert")]
+    pub(super) crl: Option<PathBuf>,
     /// Present this client certificate
     #[arg(long, global = true, env = "CAIRNADMIN_CERT", value_name = "FILE", requires = "cacert")]
     pub(super) cert: Option<PathBuf>,
@@ -83,7 +86,7 @@ pub(super) struct Options {
 
 impl Options {
     pub(super) fn tls_files(&self) -> TlsFiles {
-        TlsFiles { cacert: self.cacert.clone(), cert: self.cert.clone(), key: self.key.clone() }
+        TlsFiles { cacert: self.cacert.clone(), crl: self.crl.clone(), cert: self.cert.clone(), key: self.key.clone() }
     }
 }
 

@@ -249,6 +249,9 @@ pub struct ImportArguments {
     /// For a rediss:// source, trust the CA certificates in this file instead of those of this machine
     #[arg(long, value_name = "FILE")]
     pub source_cacert: Option<PathBuf>,
+    /// Refuse a source whose certificate the revocation lists in this file name
+    #[arg(long, value_name = "FILE", requires = "source_cacert")]
+    pub source_crl: Option<PathBuf>,
     /// Present this client certificate to the source
     #[arg(long, value_name = "FILE")]
     pub source_cert: Option<PathBuf>,
@@ -281,6 +284,7 @@ impl ImportArguments {
     pub fn source_access(&self, url: &str) -> Access {
         let tls = TlsFiles {
             cacert: self.source_cacert.clone(),
+            crl: self.source_crl.clone(),
             cert: self.source_cert.clone(),
             key: self.source_key.clone(),
         };

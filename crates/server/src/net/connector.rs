@@ -58,11 +58,11 @@ pub(crate) fn endpoint_by_directives(
 ) -> anyhow::Result<Endpoint> {
     let tls = if url.uses_tls {
         let tls = &settings.tls;
-        let [authorities, certificate, key] =
-            [&tls.ca_cert_file, &tls.cert_file, &tls.key_file].map(|path| (!path.is_empty()).then(|| Path::new(path)));
+        let [authorities, crl, certificate, key] = [&tls.ca_cert_file, &tls.crl_file, &tls.cert_file, &tls.key_file]
+            .map(|path| (!path.is_empty()).then(|| Path::new(path)));
         let password = Password { directive: "tls-key-file-pass", text: &tls.key_file_pass };
         let identity = certificate.map(|file| Identity::load(file, key.unwrap_or(file), Some(password)));
-        Some(Arc::new(pki::client_config(authorities, identity.transpose()?)?))
+        Some(Arc::new(pki::client_config(authorities, crl, identity.transpose()?)?))
     } else if settings.encrypts_outgoing() {
         let outgoing = Tls::start(&Config::new(settings.clone(), None, false))?.outgoing();
         Some(outgoing.context("TLS needs tls-ca-cert-file or tls-ca-cert-dir")?)
