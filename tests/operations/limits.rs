@@ -8,6 +8,7 @@ mod pubsub;
 mod scripts;
 mod slow_writes;
 mod stated;
+mod waiters;
 mod working_memory;
 
 use std::fs;

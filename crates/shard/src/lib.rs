@@ -85,6 +85,7 @@ pub use limits::frozen_views::ViewGuard;
 pub use limits::headroom::{Headroom, MemorySample, NodeMemory};
 pub use limits::memory::{Admission, MemoryGauge};
 pub use limits::transit::{Transit, TransitClaim};
+pub use limits::waiters::{WAITERS_OOM, WaiterClaim};
 pub use log_items::{LogItem, LogItems};
 pub use log_migrations::migrations_in;
 pub use log_time::newest_entry_time_ms;

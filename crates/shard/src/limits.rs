@@ -10,3 +10,4 @@ pub(crate) mod frozen_views;
 pub(crate) mod headroom;
 pub(crate) mod memory;
 pub(crate) mod transit;
+pub(crate) mod waiters;

@@ -73,7 +73,7 @@ impl Connection {
             return false;
         }
         let (shard, begin) = (Arc::clone(&self.session.replica.shard), self.exchange.reply.mark());
-        let BlockingCommand { spec, timeout, reads } = command;
+        let BlockingCommand { spec, timeout, reads, claim: _claim } = command;
         if !self.exchange.forward_queue.is_empty() {
             return Box::pin(self.forward_blocking(spec, stream)).await;
         }

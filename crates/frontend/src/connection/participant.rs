@@ -13,7 +13,7 @@ use resp::{ArgumentRanges, Reply};
 use shard::{
     Admission, Claim, ClaimState, Data, KeyRefusal, KeySet, LOCKED, LogStep, MISCONF, Marker, MemoryReservation,
     NODE_OOM, Part, PlaceInLine, Replica, RequestState, Shard, TRANSACTIONS_FORMAT, TransactionId, TransitClaim,
-    Workspace,
+    WaiterClaim, Workspace,
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
@@ -238,6 +238,8 @@ impl Connection {
         let mut ranges = ArgumentRanges::default();
         let Ok(arguments) = resp::parse_stored(raw, &mut ranges) else { return false };
         let Some(spec) = commands::resolve(arguments).ok().filter(|spec| spec.waits.is_some()) else { return false };
+        // Without memory for the wait, the coordinator polls.
+        let Some(_claim) = WaiterClaim::new(&self.io.node.stats.memory, arguments) else { return false };
         let wait =
             |key| -> LocalFuture<'_, PlaceInLine> { Box::pin(shard.until_servable(database, key, (spec, arguments))) };
         let mut waits: Vec<_> = keys.into_iter().map(wait).collect();

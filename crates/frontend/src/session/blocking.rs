@@ -6,7 +6,7 @@ use std::time::Duration;
 use commands::Spec;
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Reply, parse_stored};
-use shard::{STALLED_AFTER_NS, Shard, UnblockOutcome, UnblockReason};
+use shard::{STALLED_AFTER_NS, Shard, UnblockOutcome, UnblockReason, WAITERS_OOM, WaiterClaim};
 
 use super::context::CommandContext;
 use super::{Deferred, Exchange, Next, Session};
@@ -21,6 +21,14 @@ pub(crate) struct BlockingCommand {
     pub(crate) timeout: Option<Duration>,
     /// For a read-only command, the data that apply needs to run it. `None` for a write, which is staged instead.
     pub(crate) reads: Option<DeferredRead>,
+    pub(crate) claim: WaiterClaim,
+}
+
+impl BlockingCommand {
+    /// Waits for the command in the forward queue.
+    pub(super) fn forwarded(spec: &'static Spec, claim: WaiterClaim) -> Next {
+        Next::Deferred(Deferred::Blocking(Box::new(Self { spec, timeout: None, reads: None, claim })))
+    }
 }
 
 /// A blocking command that only reads, and has found nothing so far.
@@ -41,6 +49,25 @@ pub(crate) struct Unblock {
 }
 
 impl Session {
+    /// Stages a write that may block the client. Nothing else is staged with it.
+    pub(super) fn stage_blocking(
+        &self,
+        spec: &'static Spec,
+        arguments: Arguments<'_>,
+        timeout: Option<Duration>,
+        exchange: &mut Exchange,
+    ) -> Next {
+        if exchange.must_wait() {
+            return Next::Replies;
+        }
+        let Some(claim) = WaiterClaim::new(&self.node.stats.memory, arguments) else {
+            exchange.reply.error(WAITERS_OOM);
+            return Next::Command;
+        };
+        exchange.staged.write_or_block(self.context.database_byte(), arguments.raw());
+        Next::Deferred(Deferred::Blocking(Box::new(BlockingCommand { spec, timeout, reads: None, claim })))
+    }
+
     /// Defers a blocking read that has found nothing. A client that has sent READONLY stays blocked when another
     /// replica becomes the leader, as in Valkey.
     pub(super) fn defer_read(
@@ -49,7 +76,12 @@ impl Session {
         arguments: Arguments<'_>,
         timeout: Option<Duration>,
         stale: bool,
+        reply: &mut Reply,
     ) -> Next {
+        let Some(claim) = WaiterClaim::new(&self.node.stats.memory, arguments) else {
+            reply.error(WAITERS_OOM);
+            return Next::Command;
+        };
         let stale = stale || self.routing.is_read_only();
         let untracked = self.tracking.stale_after_wait(spec, arguments);
         let reads = Some(DeferredRead {
@@ -58,7 +90,7 @@ impl Session {
             stale,
             untracked,
         });
-        Next::Deferred(Deferred::Blocking(Box::new(BlockingCommand { spec, timeout, reads })))
+        Next::Deferred(Deferred::Blocking(Box::new(BlockingCommand { spec, timeout, reads, claim })))
     }
 
     /// The error that replaces the reply of a blocked read, if the user has lost the permission for the read meanwhile.
@@ -87,21 +119,6 @@ impl Unblock {
         let ended = tokio::time::timeout(Duration::from_nanos(2 * STALLED_AFTER_NS), ending).await;
         reply.integer(i64::from(ended == Ok(UnblockOutcome::Yes)));
     }
-}
-
-/// Stages a write that may block the client. Nothing else is staged with it.
-pub(super) fn stage_blocking(
-    context: &CommandContext,
-    spec: &'static Spec,
-    raw: &[u8],
-    timeout: Option<Duration>,
-    exchange: &mut Exchange,
-) -> Next {
-    if exchange.must_wait() {
-        return Next::Replies;
-    }
-    exchange.staged.write_or_block(context.database_byte(), raw);
-    Next::Deferred(Deferred::Blocking(Box::new(BlockingCommand { spec, timeout, reads: None })))
 }
 
 /// The error that replaces the reply of a blocked read, if the user has lost the permission for the read meanwhile.

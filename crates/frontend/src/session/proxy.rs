@@ -25,13 +25,13 @@ use adapters::DOWN;
 use commands::{Flags, Handler, NodeCommand, ScriptCommand, ScriptName, ScriptRun, SessionCommand, Spec};
 use control::ShardMap;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply, parse_stored};
-use shard::NODE_OOM;
+use shard::{NODE_OOM, WAITERS_OOM, WaiterClaim};
 use slot::Slot;
 use topology::ShardId;
 
 use super::info::info;
 use super::proxy_only;
-use super::{BlockingCommand, Deferred, Exchange, Next, Session};
+use super::{BlockingCommand, Exchange, Next, Session};
 use crate::client::registry::{Client, ClientContext, RequestContext};
 use crate::proxy::connections::BackendLinks;
 use crate::proxy::forward::Forwarder;
@@ -155,6 +155,9 @@ impl Session {
         if exchange.forward_queue.is_full() || may_block && exchange.must_wait() {
             return Next::Replies;
         }
+        let claim =
+            if may_block { WaiterClaim::new(&self.node.stats.memory, arguments) } else { Some(WaiterClaim::default()) };
+        let Some(claim) = claim else { return self.multi.refuse(WAITERS_OOM.to_owned(), false, exchange) };
         match self.ask_to_forward(arguments.raw().len(), exchange) {
             Ok(()) => (),
             Err(Some(wait)) => return wait,
@@ -185,7 +188,7 @@ impl Session {
             self.track_keys(spec, arguments);
         }
         if may_block {
-            return Next::Deferred(Deferred::Blocking(Box::new(BlockingCommand { spec, timeout: None, reads: None })));
+            return BlockingCommand::forwarded(spec, claim);
         }
         self.show(spec, arguments);
         Next::Command
@@ -207,7 +210,7 @@ impl Session {
         exchange.commands += 1;
         self.profile.set_last_command(Some(spec));
         exchange.forward_queue.push(spec, Plan::of_query(arguments, &shard_map), Effect::None);
-        Next::Deferred(Deferred::Blocking(Box::new(BlockingCommand { spec, timeout: None, reads: None })))
+        BlockingCommand::forwarded(spec, WaiterClaim::default())
     }
 
     /// Whether a command runs a script that goes to the coordinator whatever its declared keys are. Only the coordinator
@@ -265,7 +268,7 @@ impl Session {
         exchange.commands += 1;
         self.profile.set_last_command(Some(spec));
         exchange.forward_queue.push(spec, self.plan_wait(arguments.raw()), Effect::None);
-        Next::Deferred(Deferred::Blocking(Box::new(BlockingCommand { spec, timeout: None, reads: None })))
+        BlockingCommand::forwarded(spec, WaiterClaim::default())
     }
 
     /// Plans WAIT or WAITAOF: asks all shards that the client has used, because the client may have written there. The

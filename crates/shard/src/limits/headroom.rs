@@ -97,6 +97,8 @@ pub struct NodeMemory {
     allocating_bytes: AtomicU64,
     /// The claims of `transit.rs`, by direction.
     pub(super) transit_bytes: [AtomicU64; 5],
+    /// The claims of `waiters.rs`.
+    pub(super) waiter_bytes: AtomicU64,
     views: Arc<FrozenViews>,
 }
 
@@ -116,6 +118,7 @@ impl Default for NodeMemory {
             vm_bytes: AtomicU64::new(0),
             allocating_bytes: AtomicU64::new(0),
             transit_bytes: Default::default(),
+            waiter_bytes: AtomicU64::new(0),
             views: Arc::default(),
         }
     }

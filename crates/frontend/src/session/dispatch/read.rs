@@ -94,7 +94,7 @@ impl Session {
                 return self.reply_with_marker(Marker::Resend(&fixed), false, exchange);
             }
             self.tracking.record_read(&self.node, &self.client, spec, arguments, &context);
-            return self.defer_read(spec, arguments, wait.timeout, right == ReadRight::Stale);
+            return self.defer_read(spec, arguments, wait.timeout, right == ReadRight::Stale, &mut exchange.reply);
         }
         self.finish_read((spec, arguments), &context, (right, scanned.is_some()), mark, exchange)
     }

@@ -5,7 +5,6 @@ use commands::{Flags, Handler, Spec};
 use resp::Arguments;
 use shard::{COMMAND_BYTES_MAX, NODE_OOM, TOO_LARGE};
 
-use crate::session::blocking::stage_blocking;
 use crate::session::limits::shard::{disk_space_refusal, write_refusal};
 use crate::session::{Exchange, Next, Session};
 
@@ -56,8 +55,8 @@ impl Session {
             return Next::Command;
         }
         if let Some(wait) = spec.waits.and_then(|_| commands::wait_of(spec, arguments)) {
-            let next = stage_blocking(&self.context, spec, raw, wait.timeout, exchange);
-            if !next.is_repeated() {
+            let next = self.stage_blocking(spec, arguments, wait.timeout, exchange);
+            if let Next::Deferred(_) = next {
                 self.limits.memory.maybe_require_evaluation(&mut exchange.staged);
             }
             return next;
