@@ -133,14 +133,22 @@ async fn try_reconnecting(link: &Link, context: &Context) -> Infallible {
     let mut failure_count = 0_u32;
     loop {
         tokio::time::sleep(if failure_count == 0 { limits.trial_every } else { limits.trial_every / 10 }).await;
-        let trial = timeout(limits.handshake_timeout, reach(link, context)).await;
-        let failure = trial.unwrap_or_else(|_| Err(Failure::passing("no answer"))).err();
+        let failure = trial(link, context).await.err();
         failure_count = if failure.is_some() { failure_count.saturating_add(1) } else { 0 };
         if link.record_irreplaceable(failure_count >= FAILURES_MIN)
             && let Some(Failure { why, .. }) = failure
         {
             tracing::warn!("peer {}: the open connection works, but a new one fails: {why}", link.to.address);
         }
+    }
+}
+
+async fn trial(link: &Link, context: &Context) -> Result<(), Failure> {
+    let limit = context.config.limits.handshake_timeout;
+    let (wire, _) = timeout(limit, reach(link, context)).await.map_err(|_| Failure::passing("no answer"))??;
+    match timeout(limit, crate::large_packets::send(wire)).await {
+        Ok(sent) => sent.map_err(Failure::passing),
+        Err(_) => Err(Failure::passing("large packets do not arrive: check the MTU")),
     }
 }
 

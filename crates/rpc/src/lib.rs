@@ -34,6 +34,7 @@ mod frame;
 #[path = "generated/cairn.peer.v1.rs"]
 mod generated;
 mod handshake;
+mod large_packets;
 mod link;
 mod links;
 mod listen;

@@ -325,6 +325,34 @@ async fn a_link_that_could_not_be_opened_again_is_reported_and_keeps_working() {
 }
 
 #[tokio::test]
+async fn a_link_that_passes_only_small_packets_is_reported() {
+    let mut dialing = config(1);
+    dialing.limits.trial_every = Duration::from_millis(20);
+    dialing.limits.handshake_timeout = Duration::from_millis(200);
+    let listening = Listening::start(config(2)).await;
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let peer = PeerAddress { address: relay.local_addr().unwrap().to_string(), ..listening.peer() };
+    let address = listening.address;
+    let mut tasks = tokio::task::JoinSet::new();
+    let forward_small = move |mut client: TcpStream| async move {
+        let mut server = TcpStream::connect(address).await.unwrap();
+        let (from_client, to_client) = client.split();
+        // An endless read takes the place of all that follows the first 5000 bytes.
+        let (silent, _open) = tokio::io::duplex(1);
+        let mut narrowed = tokio::io::join(from_client.take(5000).chain(silent), to_client);
+        drop(tokio::io::copy_bidirectional(&mut narrowed, &mut server).await);
+    };
+    let links = PeerLinks::new(dialing);
+    tokio::select! {
+        () = async { loop { tasks.spawn(forward_small(relay.accept().await.unwrap().0)); } } => (),
+        () = async {
+            assert!(ask(&links, &peer, "small").await.is_ok());
+            wait_for("the report", || links.links().unwrap()[0].is_irreplaceable).await;
+        } => (),
+    }
+}
+
+#[tokio::test]
 async fn garbage_on_the_port_is_closed_and_harms_nobody() {
     let listening = Listening::start(config(2)).await;
     let http2 = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";

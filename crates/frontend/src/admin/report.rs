@@ -99,7 +99,9 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) ->
     let stall = open.and_then(|replica| replica.shard.stall(node.clock.monotonic_ns())).unwrap_or_default();
     let group = node.control.groups().into_iter().find(|group| group.id() == copy.group);
     let local = Replica {
-        is_in_touch: open.is_some_and(|replica| replica.is_in_touch()) || meta.is_some_and(|meta| !meta.is_cut_off()),
+        is_in_touch: open
+            .is_some_and(|replica| replica.is_in_touch() && !group.as_ref().is_some_and(awaits_first_commit))
+            || meta.is_some_and(|meta| !meta.is_cut_off()),
         applied_index: open.map_or(0, |replica| replica.shard.applied_index()),
         has_copy: copy.last.is_some(),
         last_term: copy.last.map_or(0, |last| last.term),
@@ -129,6 +131,13 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) ->
     };
     let keys = open.map_or(0, |replica| replica.shard.summary().key_count() as u64);
     Shard { id: copy.group.to_string(), keys, replicas: vec![local], ..Shard::default() }
+}
+
+/// Whether this replica was elected, but cannot serve yet. That lasts if its followers get heartbeats and no entries.
+fn awaits_first_commit(group: &raft::Group) -> bool {
+    let status = group.status();
+    let status = status.borrow();
+    status.leads() && !status.ready
 }
 
 fn lacks_vote(group: &raft::Group) -> bool {
