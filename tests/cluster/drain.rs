@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::harness::nodes::{Nodes, address, redis_cli_cluster};
 use crate::harness::{Value, wait_for};
+use crate::operations::admin_cli::Admin;
 
 const KEYS: usize = 300;
 
@@ -58,4 +59,21 @@ fn a_master_without_replicas_is_drained_and_leaves() {
     let (succeeded, said) = redis_cli_cluster(&["del-node", &address(nodes.list[0].port), &leaving]);
     assert!(succeeded, "{said}");
     assert_eq!(scan(&nodes).len(), KEYS);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_dead_master_without_slots_is_replaced() {
+    let mut nodes = Nodes::create_with(3, 0, &["admin-port FREE-PORT", "cluster-node-timeout 2000"]);
+    let admin = Admin::of(&nodes.list[..1]);
+    (0..2).for_each(|_| nodes.add());
+    nodes.await_answers();
+    let [old, new] = [3, 4].map(|at| address(nodes.list[at].port));
+    wait_for("the fourth node", || (admin.run(&format!("join {old}")).0 == 0).then_some(()));
+    admin.await_well();
+    let replace = format!("replace {old} {new}");
+    wait_for("a possible replacement", || (admin.run(&format!("{replace} --dry-run")).0 == 0).then_some(()));
+    nodes.list[3].kill();
+    wait_for("its start", || (admin.run(&format!("{replace} --no-wait")).0 == 0).then_some(()));
+    admin.await_well();
 }

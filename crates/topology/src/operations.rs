@@ -189,6 +189,12 @@ impl Topology {
         self.drain_of(node).is_some_and(|operation| operation.kind.removes())
     }
 
+    /// Whether a shard stays when one of its home nodes is replaced, so that the new node must join it. A shard
+    /// without slots or replicas goes with its only voter.
+    pub fn outlives_home_node(&self, shard: ShardId) -> bool {
+        self.is_in_use(shard) || self.homes(shard).count() > 1
+    }
+
     /// How many nodes the cluster has once the running removals are done.
     pub fn staying_count(&self) -> usize {
         self.nodes().keys().filter(|node| !self.is_being_removed(**node)).count()

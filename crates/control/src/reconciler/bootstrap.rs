@@ -170,9 +170,7 @@ async fn replace(node: &ControlPlane, topology: &Topology, dead: NodeId, known: 
     let me = NodeId(node.id().0);
     let home = topology.node(me).map(|local| local.home);
     let is_free = home.and_then(|home| topology.shard(home)).is_some_and(Shard::is_vacant);
-    // The dead node was the only voter of a shard without slots, so that shard can take no replica. It goes with the node.
-    let has_role = topology.is_in_use(known.home) || topology.homes(known.home).count() > 1;
-    if is_free && has_role && home != Some(known.home) {
+    if is_free && topology.outlives_home_node(known.home) && home != Some(known.home) {
         let change = Change::Replicate { node: me, shard: known.home, replica: ReplicaId(node.random.next_u64()) };
         if !matches!(node.change_topology(vec![change]).await, Ok(Ok(_))) {
             return;

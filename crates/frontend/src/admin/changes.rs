@@ -164,11 +164,13 @@ pub(crate) async fn replace(node: &Service, request: ReplaceRequest) -> CallResu
     if new == old || known.node(new).is_some_and(|found| found.home != home && known.is_in_use(found.home)) {
         return Err(ErrorLine::err(format!("{} has a place already: name a new node", request.by)));
     }
-    if topology(node)?.node(new).is_some() {
+    let joins_shard = known.outlives_home_node(home);
+    if joins_shard && topology(node)?.node(new).is_some() {
         changes.insert(0, replicate(node, new, home));
     }
     let mut outcome = drained(&change(node, changes, request.dry_run).await?, old, request.dry_run);
-    outcome.steps.insert(0, format!("add {} to the shard of {}", request.by, address(&known, old)));
+    let place = if joins_shard { "to the shard" } else { "in place" };
+    outcome.steps.insert(0, format!("add {} {place} of {}", request.by, address(&known, old)));
     Ok(outcome)
 }
 
