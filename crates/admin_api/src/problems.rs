@@ -135,7 +135,7 @@ fn of_links(cluster: &Cluster, node: &Node) -> Option<Problem> {
         warning(
             "member",
             text,
-            "check the network between their peer ports; its log names a wrong certificate or secret",
+            "check the network between their peer ports; its log names a wrong certificate, secret or MTU",
         )
     })
 }
