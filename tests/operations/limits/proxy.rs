@@ -249,3 +249,19 @@ fn a_transaction_across_shards_whose_index_entries_do_not_fit_is_refused() {
     assert!(refusal.is_error("") && refusal.text().contains("OOM"), "{refusal:?}");
     assert_eq!(client.run("EXISTS a b"), Value::Integer(0));
 }
+
+#[test]
+fn a_master_does_not_keep_the_last_request_of_each_idle_proxy_client() {
+    const CLIENTS: usize = 40;
+    let cluster = cluster_of(CAIRN);
+    let master = cluster.master_of(0, "a");
+    let allocated = || super::headroom::number(&cluster.list[master], "allocator_allocated");
+    let before = allocated();
+    let member = vec![b'x'; 2 << 20];
+    let mut clients: Vec<Client> =
+        (0..CLIENTS).map(|_| Client::connect(cluster.proxy_port((master + 1) % 3))).collect();
+    for client in &mut clients {
+        assert_eq!(client.call(&[b"SISMEMBER", b"a", &member]), Value::Integer(0));
+    }
+    wait_for("free memory", || (allocated() < before + (CLIENTS * member.len() / 2) as u64).then_some(()));
+}

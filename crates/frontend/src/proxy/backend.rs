@@ -50,6 +50,13 @@ const POLL_EVERY: Duration = Duration::from_secs(2);
 /// At the connection limit, connections that were idle for this long are dropped to admit new ones.
 const EVICTABLE_AFTER: Duration = Duration::from_secs(5);
 
+/// About what a connection holds once its buffers have grown.
+const GROWN_BYTES: u64 = 256 << 10;
+/// This many such connections may always stay idle. The backend also looks for more after opening as many.
+const GROWN_COUNT_MIN: usize = 64;
+/// When memory is short, such a connection is dropped after this idle time.
+const GROWN_IDLE_MAX: Duration = Duration::from_millis(500);
+
 /// A function that opens a backend connection. It returns the backend's end of the pipe and the connection's client, or
 /// `None` if there are too many connections.
 type Opener = Box<dyn Fn(&Run) -> Option<(DuplexStream, Arc<Client>)> + Send + Sync>;
@@ -198,6 +205,10 @@ impl Backend {
 
     fn open(&self, key: Key, run: &Run) -> Option<(Box<BackendPipe>, Busy<'_>)> {
         let open = self.open.get()?;
+        let count = self.table.lock().len();
+        if count.is_multiple_of(GROWN_COUNT_MIN) {
+            self.maybe_drop_grown();
+        }
         let opened = open(run).or_else(|| {
             self.drop_unused(EVICTABLE_AFTER);
             open(run)
@@ -250,6 +261,25 @@ impl Backend {
             }
             tokio::time::sleep(POLL_EVERY).await;
             self.drop_unused(IDLE_MAX);
+            self.maybe_drop_grown();
+        }
+    }
+
+    /// Drops the idle connections with large buffers, if they hold more than the node has free. Their proxies open others.
+    fn maybe_drop_grown(&self) {
+        let Some(free_bytes) = self.control().map(|control| control.home().shard.headroom.local_free_bytes()) else {
+            return;
+        };
+        let is_grown = |connection: &BackendConnection| match connection {
+            BackendConnection::Idle(pipe, since) => {
+                pipe.has_grown && !pipe.is_unfinished() && since.elapsed() >= GROWN_IDLE_MAX
+            }
+            BackendConnection::Busy { .. } => false,
+        };
+        let count = self.table.lock().values().filter(|connection| is_grown(connection)).count();
+        if count > GROWN_COUNT_MIN && count as u64 * GROWN_BYTES > free_bytes {
+            let grown: Vec<_> = self.table.lock().extract_if(.., |_, connection| is_grown(connection)).collect();
+            drop(grown);
         }
     }
 

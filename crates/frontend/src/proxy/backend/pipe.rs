@@ -30,6 +30,8 @@ const DOUBLED_BYTES_MAX: usize = 1 << 20;
 pub(super) struct BackendPipe {
     pub(super) client: Arc<Client>,
     pipe: DuplexStream,
+    /// Whether long commands or replies have made the buffers of the pipe grow. They never shrink.
+    pub(super) has_grown: bool,
     /// Commands that are not written yet.
     input: Bytes,
     output: Vec<u8>,
@@ -60,7 +62,19 @@ impl BackendPipe {
     pub(super) fn new(pipe: DuplexStream, client: Arc<Client>) -> Self {
         let (input, output, rest) = (Bytes::new(), Vec::new(), Bytes::new());
         let (ends, shard) = (ReplyEnds::default(), ShardId(0));
-        Self { client, pipe, input, output, rest, ends, awaited: 0, shard, wants_markers: false, lifetime_ms: None }
+        Self {
+            client,
+            pipe,
+            has_grown: false,
+            input,
+            output,
+            rest,
+            ends,
+            awaited: 0,
+            shard,
+            wants_markers: false,
+            lifetime_ms: None,
+        }
     }
 
     /// Whether the proxy lacks replies to the current request.
@@ -71,6 +85,7 @@ impl BackendPipe {
     /// Takes the replies that have arrived, in the form that the proxy understands.
     fn take_output(&mut self) -> Vec<u8> {
         let output = std::mem::take(&mut self.output);
+        self.has_grown |= output.len() > READ_BYTES;
         if self.wants_markers { output } else { without_markers(&output) }
     }
 
@@ -79,6 +94,7 @@ impl BackendPipe {
         let (shard, request) = (run.client_context.shard, &run.client_context.request);
         (self.shard, self.wants_markers, self.lifetime_ms) = (shard, request.wants_markers, request.lifetime_ms);
         self.client.set_client_context(run.client_context);
+        self.has_grown |= run.commands.len() > READ_BYTES;
         (self.input, self.awaited) = (run.commands, run.replies);
         (self.output, self.ends) = (Vec::new(), ReplyEnds::default());
     }
@@ -160,6 +176,8 @@ impl BackendPipe {
             let bytes = poll_fn(|context| {
                 while !input.is_empty() {
                     match Pin::new(&mut *pipe).poll_write(context, input) {
+                        // An empty rest would still hold the buffer of all commands.
+                        Poll::Ready(Ok(written)) if written == input.len() => *input = Bytes::new(),
                         Poll::Ready(Ok(written)) => input.advance(written),
                         Poll::Ready(Err(why)) => return Poll::Ready(Err(why)),
                         Poll::Pending => break,
