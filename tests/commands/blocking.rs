@@ -141,3 +141,17 @@ fn in_a_cluster_who_waits_is_sent_where_the_key_is() {
     let told = waiter.reply().expect("it is answered");
     assert!(told.is_error("CLUSTERDOWN "), "{told:?}");
 }
+
+#[test]
+fn info_counts_the_keys_that_clients_wait_for() {
+    let server = Server::start(&[]);
+    assert_eq!(server.client().run("XGROUP CREATE s g $ MKSTREAM"), Value::ok());
+    let read = "XREADGROUP GROUP g c BLOCK 0 STREAMS s s > >";
+    let block = |line: &str| waiting(server.port, &Vec::from_iter(line.split(' ').map(str::as_bytes)));
+    let mut clients = Vec::from(["BLPOP a b 0", read, read].map(block));
+    for counts in [["3", "1"], ["3", "1"], ["2", "0"]] {
+        wait_for("the close", || (waiting_clients(&mut server.client()) == clients.len() as u64).then_some(()));
+        assert_eq!(["total_blocking_keys", "total_blocking_keys_on_nokey"].map(|field| server.info(field)), counts);
+        clients.pop();
+    }
+}

@@ -24,6 +24,7 @@
 //! blocked until the new leader is known, and are then redirected to it. They continue to wait if this replica leads
 //! again.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -134,6 +135,8 @@ pub(crate) struct BlockedCommands {
     clients: BTreeMap<u64, BlockedId>,
     /// The blocked commands of each key, by database and key.
     keys: BTreeMap<u8, BTreeMap<Box<[u8]>, BTreeSet<BlockedId>>>,
+    /// The keys whose deletion unblocks a client, and how often commands name each.
+    watched_for_deletion: BTreeMap<(u8, Box<[u8]>), usize>,
     /// The permission check; `None` allows every command.
     check: Option<Arc<CheckPermissions>>,
     /// The commands that the ACL has denied and whose clients have not got the error yet.
@@ -230,9 +233,8 @@ impl BlockedCommands {
 
     /// How many keys clients wait for, and how many of those keys unblock a client when they are deleted.
     pub(crate) fn key_counts(&self) -> (usize, usize) {
-        let hears = |id: &BlockedId| self.commands[id].unblocks_on_delete();
-        let keys = || self.keys.values().flat_map(BTreeMap::values);
-        (keys().count(), keys().filter(|ids| ids.iter().any(hears)).count())
+        // Do not visit the commands: the Raft thread needs the lock of this table too.
+        (self.keys.values().map(BTreeMap::len).sum(), self.watched_for_deletion.len())
     }
 
     /// Records whether the replica leads. If it does not, all scheduled retries are cancelled. Returns whether the
@@ -268,6 +270,9 @@ impl BlockedCommands {
                 keys.insert(key.into(), BTreeSet::new());
             }
             keys.get_mut(key).expect("it was just put there").insert(self.last);
+            if command.unblocks_on_delete() {
+                *self.watched_for_deletion.entry((command.database, key.into())).or_default() += 1;
+            }
         });
         let before = self.clients.insert(command.route.client, self.last);
         assert!(before.is_none(), "a client has at most one blocked command");
@@ -285,6 +290,14 @@ impl BlockedCommands {
                 ids.remove(&id);
                 if ids.is_empty() {
                     keys.remove(key);
+                }
+            }
+            if command.unblocks_on_delete()
+                && let Entry::Occupied(mut count) = self.watched_for_deletion.entry((command.database, key.into()))
+            {
+                *count.get_mut() -= 1;
+                if *count.get() == 0 {
+                    count.remove();
                 }
             }
         });
