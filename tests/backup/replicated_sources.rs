@@ -74,13 +74,13 @@ fn the_target_keeps_its_keys_when_the_source_copies_an_empty_master() {
 #[test]
 #[ignore = "needs Redis 8"]
 fn an_import_fails_if_a_replica_is_promoted() {
-    for source in [0, 1] {
-        let pair = [(); 2].map(|()| start_redis());
-        replicate(&pair[1], pair[0].port);
+    for source in 0..3 {
+        let servers = [(); 3].map(|()| start_redis());
+        servers[1..].iter().for_each(|replica| replicate(replica, servers[0].port));
         let tool = Tool::new();
         let target = Server::start(&[]);
-        let mut running = follow(&tool, &pair[source], &target);
-        fill(&mut pair[1].client(), &["REPLICAOF NO ONE"]);
+        let mut running = follow(&tool, &servers[source], &target);
+        fill(&mut servers[1].client(), &["REPLICAOF NO ONE"]);
         running.signal(Signal::INT);
         assert!(!running.end().success() && running.output().contains("has had a failover"), "{}", running.output());
     }

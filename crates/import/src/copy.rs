@@ -200,8 +200,7 @@ impl LiveCopy<'_> {
 
     /// Compares the target with the idle source.
     fn compare(&mut self) -> Result<Comparison, String> {
-        self.origin.check_whole()?;
-        self.source_warnings = self.origin.failover.check_departed(self.origin.endpoint)?;
+        self.source_warnings = self.origin.check_current()?;
         if self.origin.failover.is_replica() {
             let mut tend = |origin: &mut Origin<'_>| self.streams.iter_mut().for_each(|streams| streams.tend(origin));
             self.source_warnings.extend(replica_lag::catch_up(&mut self.origin, self.environment, &mut tend)?);

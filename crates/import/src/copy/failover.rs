@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 use crate::remote::info::InfoFields;
 use crate::remote::layout::Endpoint;
 
+/// The longest chain of replicas that is followed up to its master.
+const CHAIN_MAX: usize = 8;
+
 /// The place of a server among its master and its replicas, as last seen.
 #[derive(Default)]
 pub(super) struct FailoverWatch {
     replication_id: Option<String>,
     is_replica: bool,
+    /// The replicas that the source and the servers above it have had during the copy. Sentinel may promote any of them.
     replicas: BTreeSet<String>,
-    /// The replicas that have left during the copy. Sentinel may have promoted one.
-    departed: BTreeSet<String>,
 }
 
 impl FailoverWatch {
@@ -38,31 +40,43 @@ impl FailoverWatch {
         }
         self.replication_id = id;
         self.is_replica = link.is_some();
-        self.departed.append(&mut self.replicas);
-        self.replicas = info.replica_addresses().collect();
-        self.departed.retain(|replica| !self.replicas.contains(replica));
+        self.replicas.extend(info.replica_addresses());
         Ok(())
     }
 
-    /// Fails if a replica has left to become a master. Returns a warning for each one that cannot be asked.
-    pub(super) fn check_departed(&self, source: &Endpoint) -> Result<Vec<String>, String> {
+    /// Also asks the servers above the source for their replicas. Fails if a replica has left to become a master.
+    /// Returns a warning for each one that has left and cannot be asked.
+    pub(super) fn check_replicas(&mut self, source: &Endpoint, info: &InfoFields) -> Result<Vec<String>, String> {
+        let mut present: BTreeSet<String> = info.replica_addresses().collect();
+        upstream(source, info).for_each(|server| present.extend(server.replica_addresses()));
+        self.replicas.extend(present.iter().cloned());
         let address = &source.address;
         let mut warnings = Vec::new();
-        for replica in &self.departed {
+        for replica in self.replicas.difference(&present) {
             match source.info_of(replica) {
                 Ok(info) if info.field("master_replid2") == self.replication_id.as_deref() => {
                     return Err(format!(
-                        "{address} has had a failover during the copy, and its replica {replica} may have later \
+                        "{address} has had a failover during the copy, and the former replica {replica} may have later \
                          writes: name the new master"
                     ));
                 }
                 Ok(_) => (),
                 Err(why) => warnings.push(format!(
-                    "a replica has left {address} during the copy. If that was a failover, the copy LACKS the writes \
+                    "a replica has left during the copy. If that was a failover, the copy LACKS the writes \
                      to the new master ({why})"
                 )),
             }
         }
         Ok(warnings)
     }
+}
+
+/// The INFO of a replica's master, of that server's master, and so on, as far as they can be asked.
+pub(super) fn upstream(source: &Endpoint, replica: &InfoFields) -> impl Iterator<Item = InfoFields> {
+    let master_of = |info: &InfoFields| {
+        let master = source.info_of(&info.master_address()?).ok()?;
+        // From this machine, the address may lead to another server.
+        (master.field("master_replid") == info.field("master_replid")).then_some(master)
+    };
+    std::iter::successors(master_of(replica), master_of).take(CHAIN_MAX)
 }

@@ -47,7 +47,7 @@ impl<'o> Origin<'o> {
         let (masters, run_ids) = layout.masters.iter().map(open).collect::<Result<_, String>>()?;
         let mut origin =
             Self { endpoint, layout, masters, run_ids, has_exact_expiry: true, failover: FailoverWatch::default() };
-        origin.check_whole()?;
+        origin.check_current()?;
         Ok(origin)
     }
 
@@ -115,6 +115,15 @@ impl<'o> Origin<'o> {
             }
         }
         Ok(())
+    }
+
+    /// As [`Self::check_whole`], and also looks for a promoted replica, which may take seconds. Returns warnings.
+    pub(super) fn check_current(&mut self) -> Result<Vec<String>, String> {
+        self.check_whole()?;
+        if self.layout.is_cluster {
+            return Ok(Vec::new());
+        }
+        self.failover.check_replicas(self.endpoint, &InfoFields::ask(&mut self.masters[0], "default")?)
     }
 
     /// Returns the key counts of each database, summed over all masters.

@@ -3,17 +3,15 @@
 
 use std::time::Duration;
 
+use super::failover::upstream;
 use super::origin::Origin;
 use crate::environment::Environment;
 use crate::remote::info::InfoFields;
-use crate::remote::layout::Endpoint;
 
 const OFFSET: &str = "master_repl_offset";
 /// How long the replica may receive nothing. Redis's default `repl-timeout` is a minute.
 const TIMEOUT_MS: u64 = 70_000;
 const POLL_EVERY: Duration = Duration::from_millis(100);
-/// The longest chain of replicas that is followed up to its master.
-const CHAIN_MAX: usize = 8;
 
 /// Calls `tend` while it waits. Returns a warning if the master cannot confirm the result.
 pub(super) fn catch_up(
@@ -22,8 +20,9 @@ pub(super) fn catch_up(
     tend: &mut dyn FnMut(&mut Origin<'_>),
 ) -> Result<Option<String>, String> {
     let info = InfoFields::ask(origin.revive(0)?, "default")?;
-    let Some((master, mut offset)) = master_address(&info).zip(info.number(OFFSET)) else { return Ok(None) };
-    let confirmed = master_offset(origin.endpoint, &info);
+    let Some((master, mut offset)) = info.master_address().zip(info.number(OFFSET)) else { return Ok(None) };
+    let top = upstream(origin.endpoint, &info).find(|server| server.master_address().is_none());
+    let confirmed = top.and_then(|top| top.number(OFFSET));
     let wanted = match confirmed {
         Some(wanted) => wanted,
         // Cairn's heartbeats move no offset, but its link is down as soon as they are missing.
@@ -54,26 +53,4 @@ pub(super) fn catch_up(
              copy LACKS the last writes: compare {OFFSET} on both, or import from the master"
         )
     }))
-}
-
-/// `None` if the server is no replica.
-fn master_address(info: &InfoFields) -> Option<String> {
-    Some(hostport::join(info.field("master_host")?, info.field("master_port")?.parse::<u16>().ok()?))
-}
-
-/// The offset of the master at the top of the chain; `None` if that cannot be asked.
-fn master_offset(endpoint: &Endpoint, replica: &InfoFields) -> Option<u64> {
-    let mut address = master_address(replica)?;
-    for _ in 0..CHAIN_MAX {
-        let info = endpoint.info_of(&address).ok()?;
-        // From this machine, the address may lead to another server.
-        if info.field("master_replid") != replica.field("master_replid") {
-            return None;
-        }
-        match master_address(&info) {
-            Some(next) => address = next,
-            None => return info.number(OFFSET),
-        }
-    }
-    None
 }

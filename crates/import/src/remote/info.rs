@@ -47,7 +47,12 @@ impl InfoFields {
         self.text.split(',').any(|pair| pair.strip_prefix("state=") == Some(state))
     }
 
-    /// The addresses of the server's replicas. A tool such as this one has no port, and is left out.
+    /// `None` if the server is no replica.
+    pub(crate) fn master_address(&self) -> Option<String> {
+        Some(hostport::join(self.field("master_host")?, self.field("master_port")?.parse::<u16>().ok()?))
+    }
+
+    /// The addresses of the server's replicas. A tool such as this one has no valid port, and is left out.
     pub(crate) fn replica_addresses(&self) -> impl Iterator<Item = String> {
         self.text.lines().filter_map(|line| {
             let (ip, rest) = line.strip_prefix("slave")?.split_once(":ip=")?.1.split_once(",port=")?;
