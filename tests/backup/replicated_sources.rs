@@ -6,9 +6,9 @@ use rustix::process::Signal;
 
 use super::live_sources::import;
 use crate::backup::tool::Tool;
-use crate::harness::server::{Process, info};
+use crate::harness::server::{Process, free_port, info};
 use crate::harness::tools::Valkey;
-use crate::harness::{Server, Value, relay, wait_for};
+use crate::harness::{Client, Server, Value, outside_program, relay, wait_for};
 use crate::replication::replicaof::fill;
 
 fn start_redis() -> Valkey {
@@ -84,4 +84,29 @@ fn an_import_fails_if_a_replica_is_promoted() {
         running.signal(Signal::INT);
         assert!(!running.end().success() && running.output().contains("has had a failover"), "{}", running.output());
     }
+}
+
+#[test]
+#[ignore = "needs Redis 8"]
+fn a_sentinel_does_not_take_the_import_for_a_replica() {
+    let source = start_redis();
+    let tool = Tool::new();
+    let port = free_port();
+    let lines = format!("bind 127.0.0.1\nport {port}\nsentinel monitor m 127.0.0.1 {} 1\n", source.port);
+    std::fs::write(tool.0.join("sentinel.conf"), lines).expect("it is the test's");
+    let mut command = outside_program("redis-server");
+    command.args(["sentinel.conf", "--sentinel"]).current_dir(tool.0.path());
+    let _sentinel = Process::start(command, &tool.0.join("sentinel.log"));
+    wait_for("the Sentinel", || (info(&mut source.client(), "pubsub_channels") == "1").then_some(()));
+    let target = Server::start(&[]);
+    let _running = follow(&tool, &source, &target);
+    // The INFO in which the Sentinel finds this replica also lists the import.
+    let replica = start_redis();
+    replicate(&replica, source.port);
+    assert_eq!(info(&mut source.client(), "connected_slaves"), "2");
+    let mut client = Client::connect(port);
+    assert_eq!(client.run("SENTINEL RESET m"), Value::Integer(1));
+    let known =
+        wait_for("the replica", || Some(client.run("SENTINEL REPLICAS m").elements().len()).filter(|count| *count > 0));
+    assert_eq!(known, 1);
 }

@@ -14,6 +14,7 @@ use crate::batch::Batch;
 use crate::files::log::LogCommands;
 use crate::full_sync::{Transfer, check_harmless};
 use crate::indexes::Indexes;
+use crate::remote::info::InfoFields;
 use crate::remote::link::{Failure, Link};
 use crate::report::Report;
 
@@ -175,12 +176,26 @@ impl ReplicationStream {
 /// announcement; Redis refuses the option and sends the TTLs anyway. `REPLCONF capa cairn` makes Cairn send the IDMP
 /// state of streams. Other servers ignore it. `REPLCONF capa eof` allows a diskless transfer.
 fn introduce(link: &mut Link) -> Result<(), String> {
-    for (option, value) in [("version", "9.1.0"), ("capa", "cairn"), ("capa", "eof")] {
+    // Sentinel would remember a replica with the port 0 for good, and wait for it in a failover. It skips an invalid port.
+    let port = has_sentinels(link)?.then_some(("listening-port", "65536"));
+    for (option, value) in [("version", "9.1.0"), ("capa", "cairn"), ("capa", "eof")].into_iter().chain(port) {
         if let Err(Failure::Lost(why)) = link.call(&[b"REPLCONF", option.as_bytes(), value.as_bytes()]) {
             return Err(why);
         }
     }
     Ok(())
+}
+
+/// Whether Sentinels watch the server. Without the permission for PUBSUB, any channel may be theirs.
+fn has_sentinels(link: &mut Link) -> Result<bool, String> {
+    if InfoFields::ask(link, "stats")?.number("pubsub_channels").unwrap_or(0) == 0 {
+        return Ok(false);
+    }
+    match link.call(&[b"PUBSUB", b"CHANNELS", b"__sentinel__:hello"]) {
+        Ok(channels) => Ok(!link.texts(&channels)?.is_empty()),
+        Err(Failure::Refused(_)) => Ok(true),
+        Err(Failure::Lost(why)) => Err(why),
+    }
 }
 
 #[cfg(test)]
