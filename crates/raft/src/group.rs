@@ -4,6 +4,7 @@
 //! used from any thread; its async functions need a tokio runtime with time enabled.
 
 mod commits;
+mod error;
 pub(crate) mod observer;
 pub(crate) mod progress;
 pub(crate) mod reads;
@@ -23,7 +24,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::{ChangeMembershipError, ClientWriteError, Fatal, RaftError};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{AsyncRuntime, ChangeMembers, Instant, Raft};
 use tokio::sync::{Mutex, watch};
 use tokio::task::coop::unconstrained;
@@ -51,6 +52,8 @@ use crate::protocol::serve::Server;
 use crate::state_machine::{ProposalOwner, Rejection, StateMachine};
 use crate::status::Status;
 use crate::transport::Class;
+pub use error::GroupError;
+use error::{not_opened, refused, stopped};
 pub use stored::StoredSnapshot;
 
 /// One replica of a Raft group. It runs until [`Group::stop`]; dropping the handles does not stop it.
@@ -77,55 +80,6 @@ struct Inner {
     may_vote: watch::Receiver<bool>,
     status: watch::Receiver<Status>,
     stopping: watch::Sender<bool>,
-}
-
-/// Why an operation on the Raft group, such as a membership change, failed or has an unknown outcome.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum GroupError {
-    /// This replica is not the leader. Contains the leader, if one is known. Nothing was changed.
-    NotLeader(Option<Member>),
-    /// Another membership change is still in progress. Nothing was changed.
-    InProgress,
-    /// The change is not possible; the text says why. Nothing was changed.
-    Refused(String),
-    /// The change was started and may or may not take effect.
-    Unknown,
-    /// The group has stopped; the text says why.
-    Stopped(String),
-}
-
-impl std::fmt::Display for GroupError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::NotLeader(_) => f.write_str("this replica does not lead"),
-            Self::InProgress => f.write_str("another change is under way"),
-            Self::Refused(why) => f.write_str(why),
-            Self::Unknown => f.write_str("it may or may not take effect"),
-            Self::Stopped(why) => write!(f, "the group stopped: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for GroupError {}
-
-fn stopped(fatal: &Fatal<Types>) -> GroupError {
-    GroupError::Stopped(describe_fatal(fatal))
-}
-
-fn not_opened(fatal: &Fatal<Types>) -> io::Error {
-    io::Error::other(describe_fatal(fatal))
-}
-
-/// The text of the error that has stopped a group. openraft puts debug output in front of the errors of our storage,
-/// and has no other way to reach them.
-fn describe_fatal(fatal: &Fatal<Types>) -> String {
-    let text = fatal.to_string();
-    let io_error = format!("{}: ", std::any::type_name::<io::Error>());
-    text.split_once(&io_error).map_or(text.as_str(), |(_, ours)| ours).to_owned()
-}
-
-fn refused(why: &str) -> GroupError {
-    GroupError::Refused(why.to_owned())
 }
 
 impl Group {

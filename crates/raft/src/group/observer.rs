@@ -134,7 +134,7 @@ impl Observer {
     fn stopped(&self) {
         let why = match &self.server.raft.metrics().borrow_watched().running_state {
             Ok(()) => "stopped".to_owned(),
-            Err(fatal) => super::describe_fatal(fatal),
+            Err(fatal) => super::error::describe_fatal(fatal),
         };
         self.status.send_modify(|status| {
             self.lease.publish(status.term, 0);
