@@ -232,3 +232,21 @@ fn a_read_of_the_source_is_repeated_when_its_connection_breaks() {
     Tool::new().does(&import(port, &target), &["1 of them in the target"]);
     assert!(uncut.iter().all(|(_, is_due)| !is_due.load(Ordering::Relaxed)), "{uncut:?}");
 }
+
+#[test]
+#[ignore = "needs Redis 8"]
+fn a_value_that_would_exceed_the_maxmemory_of_the_source_is_not_dumped() {
+    let source = Valkey::start_redis_8(&["--repl-diskless-sync-delay", "0", "--rdbcompression", "no"]);
+    let mut client = source.client();
+    assert_eq!(client.run(&format!("SETRANGE large {} x", (12 << 20) - 1)), Value::Integer(12 << 20));
+    let used: u64 = info(&mut client, "used_memory").parse().expect("a number");
+    fill(&mut client, &[&format!("CONFIG SET maxmemory {}", used + (4 << 20))]);
+    let tool = Tool::new();
+    let target = Server::start(&[]);
+    let line = import(source.port, &target) + " --replace";
+    tool.does(&line, &["1 large values"]);
+    assert_eq!(target.client().run("STRLEN large"), Value::Integer(12 << 20));
+    fill(&mut client, &["ACL SETUSER default -psync"]);
+    tool.fails(&line, &["would exceed its maxmemory"]);
+    assert!(!client.run("INFO commandstats").text().contains("cmdstat_dump"));
+}

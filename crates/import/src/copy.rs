@@ -14,6 +14,7 @@ mod gaps;
 mod keys;
 mod origin;
 mod replica_lag;
+mod source_memory;
 mod streamed;
 
 use std::time::Duration;
@@ -301,6 +302,8 @@ impl LiveCopy<'_> {
                 .chain(self.keys.uncompared.clone())
                 .chain(self.surplus_users.clone())
                 .chain(self.source_warnings.clone())
+                .chain(self.keys.unread_warning())
+                .chain(self.origin.eviction_warning())
                 .collect(),
             databases,
         }

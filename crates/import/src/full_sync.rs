@@ -83,13 +83,17 @@ pub(crate) fn check_harmless(link: &mut Link) -> Result<(), String> {
 /// The first replica makes a server fill its replication backlog, which counts towards `maxmemory`.
 fn has_memory_for_backlog(info: &InfoFields) -> bool {
     let number = |name| info.number(name).unwrap_or(0);
-    let (limit, counted) =
-        (number("maxmemory"), number("used_memory").saturating_sub(number("mem_not_counted_for_evict")));
     // A backlog that exists fills without another replica too.
-    let growth = if number("repl_backlog_active") > 0 { 0 } else { number("repl_backlog_size") };
+    number("repl_backlog_active") > 0 || spare_bytes(info).is_none_or(|spare| number("repl_backlog_size") <= spare)
+}
+
+/// How much memory a copy may take at the source; `None` without `maxmemory`.
+pub(crate) fn spare_bytes(info: &InfoFields) -> Option<u64> {
+    let number = |name| info.number(name).unwrap_or(0);
+    let limit = info.number("maxmemory").filter(|limit| *limit > 0)?;
+    let counted = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
     let evicts = info.field("maxmemory_policy") != Some("noeviction");
-    let tolerated = if evicts { limit / EVICTED_DIVISOR } else { 0 };
-    limit == 0 || growth <= limit.saturating_sub(counted).max(tolerated)
+    Some(limit.saturating_sub(counted).max(if evicts { limit / EVICTED_DIVISOR } else { 0 }))
 }
 
 /// Without `repl-diskless-sync` the source writes a `dump.rdb` first, and answers `-MISCONF` if that fails. An earlier

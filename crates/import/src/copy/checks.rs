@@ -58,6 +58,7 @@ pub(super) fn preflight(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>, is_dr
         // unsupported type is found later, when it is copied.
         if let Some(at) =
             types.iter().position(Option::is_none).or_else(|| (seen == 0 && !page.is_empty()).then_some(0))
+            && origin.has_memory_to_dump(master, database, &page[at])?
         {
             origin.dump(master, database, &page[at..=at], 0)?;
         }
@@ -196,6 +197,9 @@ pub(super) fn compare(
 /// Whether a key is gone from the source, or is about to expire there.
 fn has_expired(origin: &mut Origin<'_>, (database, key): &KeyName, now_ms: u64) -> Result<bool, String> {
     let master = origin.layout.owner(Slot::of_key(key));
+    if !origin.has_memory_to_dump(master, *database, key)? {
+        return Ok(false);
+    }
     let dumped = origin.dump(master, *database, std::slice::from_ref(key), now_ms)?.remove(0);
     Ok(dumped.is_none_or(|dumped| may_have_expired(dumped.expiry_ms, Some(&dumped.payload), now_ms)))
 }

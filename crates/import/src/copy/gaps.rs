@@ -19,7 +19,7 @@ pub(super) fn add_links(source: &mut Link, name: &KeyName, payload: &mut Vec<u8>
         return Ok(linked_keys(&dumped));
     }
     let key = std::slice::from_ref(&name.1);
-    let reply = source.ask_for_each(omitted.command.as_bytes(), key)?.remove(0);
+    let reply = source.ask_for_each(&[omitted.command.as_bytes()], key)?.remove(0);
     let Some(completed) = (omitted.restore)(&dumped, &reply) else {
         let why = String::from_utf8_lossy(reply.as_bytes().unwrap_or(b"its reply cannot be read")).into_owned();
         // A key that was deleted or replaced after its DUMP is copied again.

@@ -10,7 +10,7 @@ use super::origin::{DumpedValue, Origin};
 use crate::batch::Batch;
 use crate::contents::push_restore;
 use crate::environment::Environment;
-use crate::key_command::{CLOCK_SKEW_MS, Effect, KeyName, effect, expiry_ms};
+use crate::key_command::{CLOCK_SKEW_MS, Effect, KeyName, effect, expiry_ms, show_key};
 use crate::modules::gaps_of;
 use crate::remote::writer::{ExistingKeyPolicy, Writer};
 use crate::report::{Report, SkippedKey};
@@ -63,6 +63,8 @@ pub(super) struct KeyCopier<'a> {
     pub(super) environment: &'a dyn Environment,
     /// The warning about values that the last comparison could not read.
     pub(super) uncompared: Option<String>,
+    /// How many values the last pass has not read again, because the source lacks the memory.
+    unread_count: usize,
     stager: Stager,
     pass: u64,
     /// How many keys were sent or deleted. Deletions of expired keys are not counted.
@@ -75,6 +77,7 @@ impl<'a> KeyCopier<'a> {
         Self {
             stager: Stager::new(writer.existing == ExistingKeyPolicy::Replace),
             uncompared: None,
+            unread_count: 0,
             writer,
             copied,
             skipped,
@@ -134,6 +137,7 @@ impl<'a> KeyCopier<'a> {
         tick: &mut dyn FnMut(&mut Origin<'_>),
     ) -> Result<u64, String> {
         self.pass += 1;
+        self.unread_count = 0;
         let (changed_before, mut seen) = (self.changed, 0);
         let stage = if self.copied.is_empty() { "copying keys" } else { "comparing with the source" };
         origin.scan(&mut |origin, master, database, keys| {
@@ -142,6 +146,9 @@ impl<'a> KeyCopier<'a> {
             self.copy(origin, master, database, &others)?;
             replicated
                 .retain(|key| self.copied.get(&(database, key.clone())).is_some_and(|sent| sent.value.is_comparable()));
+            let is_too_large =
+                |key: &mut Vec<u8>| !origin.memory[master].fits(self.sent_bytes(database, key).unwrap_or(0));
+            self.unread_count += replicated.extract_if(.., is_too_large).count();
             let changed = self.changed;
             self.copy(origin, master, database, &replicated)?;
             self.changed = changed;
@@ -194,9 +201,11 @@ impl<'a> KeyCopier<'a> {
     ) -> Result<BTreeSet<Vec<u8>>, String> {
         let (mut batch, mut linked) = (Batch::default(), BTreeSet::new());
         let loaded_types = self.files.modules.table().types();
+        let sizes = self.reply_sizes(origin, master, database, keys)?;
         let mut rest = keys;
         while !rest.is_empty() {
-            let keys = rest.split_off(..self.request_count(database, rest)).expect("it counts these keys");
+            let keys =
+                rest.split_off(..request_count(&sizes[keys.len() - rest.len()..])).expect("it counts these keys");
             for (key, dumped) in keys.iter().zip(origin.dump(master, database, keys, self.environment.now_ms())?) {
                 let name = (database, key.clone());
                 self.skipped.remove(&name);
@@ -232,15 +241,44 @@ impl<'a> KeyCopier<'a> {
         self.writer.write(&batch).map(|()| linked)
     }
 
-    /// How many of these keys are requested together, so that the replies take little of the source's memory.
-    fn request_count(&self, database: u8, keys: &[Vec<u8>]) -> usize {
-        let mut bytes = 0;
-        let fits = |key: &&Vec<u8>| {
-            let sent = self.copied.get(&(database, (*key).clone()));
-            bytes += key.len() + sent.map_or(UNKNOWN_VALUE_BYTES, |sent| sent.value.sent_bytes);
-            bytes <= BATCH_BYTES
+    fn sent_bytes(&self, database: u8, key: &[u8]) -> Option<usize> {
+        self.copied.get(&(database, key.to_vec())).map(|sent| sent.value.sent_bytes)
+    }
+
+    /// Estimates the reply to DUMP for each key. Fails if one would harm the source.
+    fn reply_sizes(
+        &self,
+        origin: &mut Origin<'_>,
+        master: usize,
+        database: u8,
+        keys: &[Vec<u8>],
+    ) -> Result<Vec<usize>, String> {
+        let memory = origin.memory[master];
+        let mut sizes: Vec<Option<usize>> = keys.iter().map(|key| self.sent_bytes(database, key)).collect();
+        if memory.reply_bytes_max.is_some() && sizes.contains(&None) {
+            let usages = origin.memory_usage(master, database, keys)?;
+            sizes.iter_mut().zip(usages).for_each(|(size, usage)| *size = size.or(usage));
+        }
+        let checked = |(key, size): (&Vec<u8>, Option<usize>)| match size.unwrap_or(UNKNOWN_VALUE_BYTES) {
+            bytes if memory.fits(bytes) => Ok(key.len() + bytes),
+            bytes => Err(format!(
+                "{} would exceed its maxmemory to send the key {}: raise maxmemory there by {bytes} bytes, or import \
+                 from a replica or a dump.rdb",
+                origin.layout.masters[master],
+                show_key(database, key)
+            )),
         };
-        keys.iter().take_while(fits).count().max(1)
+        keys.iter().zip(sizes).map(checked).collect()
+    }
+
+    /// Warns of the values that were too large for the last pass.
+    pub(super) fn unread_warning(&self) -> Option<String> {
+        let count = self.unread_count;
+        (count > 0).then(|| {
+            format!(
+                "{count} large values are as the source has replicated them: it lacks the memory to send them again"
+            )
+        })
     }
 
     fn is_current(&self, name: &KeyName, dumped: &DumpedValue, has_exact_expiry: bool) -> bool {
@@ -306,6 +344,16 @@ impl<'a> KeyCopier<'a> {
         let again = "with --replace. If the source has lost no data and the target has no keys of its own, use --mirror instead: it also removes the keys that were deleted meanwhile";
         self.writer.failure(why, again)
     }
+}
+
+/// How many of the values with these sizes are requested together, so that the replies take little of the source's memory.
+fn request_count(sizes: &[usize]) -> usize {
+    let mut bytes = 0;
+    let fits = |size: &&usize| {
+        bytes += **size;
+        bytes <= BATCH_BYTES
+    };
+    sizes.iter().take_while(fits).count().max(1)
 }
 
 /// Takes a reply to TYPE, and returns the reason if Cairn does not support that type.

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use resp::Value;
 
 use super::failover::FailoverWatch;
+use super::source_memory::SourceMemory;
 use crate::key_command::show_key;
 use crate::remote::info::{DatabaseSize, InfoFields};
 use crate::remote::layout::{Endpoint, Layout};
@@ -20,6 +21,8 @@ pub(super) struct Origin<'a> {
     pub(super) layout: Layout,
     /// One connection per master, in the order of `layout.masters`.
     pub(super) masters: Vec<Link>,
+    /// The memory of each master at the last [`Self::check_whole`].
+    pub(super) memory: Vec<SourceMemory>,
     /// The `run_id` of each master, which changes at a restart.
     run_ids: Vec<Option<String>>,
     /// Whether the source supports PEXPIRETIME, which came with Redis 7. PTTL gives the expiry time only approximately.
@@ -45,8 +48,16 @@ impl<'o> Origin<'o> {
         let layout = endpoint.layout()?;
         let open = |address: &String| connect(endpoint, address, layout.is_cluster);
         let (masters, run_ids) = layout.masters.iter().map(open).collect::<Result<_, String>>()?;
-        let mut origin =
-            Self { endpoint, layout, masters, run_ids, has_exact_expiry: true, failover: FailoverWatch::default() };
+        let memory = vec![SourceMemory::default(); layout.masters.len()];
+        let mut origin = Self {
+            endpoint,
+            layout,
+            masters,
+            memory,
+            run_ids,
+            has_exact_expiry: true,
+            failover: FailoverWatch::default(),
+        };
         origin.check_current()?;
         Ok(origin)
     }
@@ -95,8 +106,9 @@ impl<'o> Origin<'o> {
             return Err(changed());
         }
         self.revive_all()?;
-        for link in &mut self.masters {
+        for (link, memory) in self.masters.iter_mut().zip(&mut self.memory) {
             let (info, address) = (InfoFields::ask(link, "default")?, link.address().to_owned());
+            memory.observe(&info);
             if info.field("loading") == Some("1") {
                 return Err(format!("{address} is still loading its data"));
             }
@@ -173,15 +185,15 @@ impl<'o> Origin<'o> {
     ) -> Result<Vec<Option<DumpedValue>>, String> {
         let mut expiries = Vec::new();
         if self.has_exact_expiry {
-            expiries = self.read(master, database, |link| link.ask_for_each(b"PEXPIRETIME", keys))?;
+            expiries = self.read(master, database, |link| link.ask_for_each(&[b"PEXPIRETIME"], keys))?;
             self.has_exact_expiry = expiries.iter().all(|reply| reply.as_integer().is_some());
         }
         if !self.has_exact_expiry {
-            expiries = self.read(master, database, |link| link.ask_for_each(b"PTTL", keys))?;
+            expiries = self.read(master, database, |link| link.ask_for_each(&[b"PTTL"], keys))?;
         }
         // Read the values AFTER the expiry times, so that a key that is overwritten in between is detected as changed
         // later.
-        let values = self.read(master, database, |link| link.ask_for_each(b"DUMP", keys))?;
+        let values = self.read(master, database, |link| link.ask_for_each(&[b"DUMP"], keys))?;
         let link = &self.masters[master];
         let since_ms = if self.has_exact_expiry { 0 } else { now_ms };
         let dumped = |(key, replies): (&Vec<u8>, (Value, Value))| match replies {
@@ -197,6 +209,31 @@ impl<'o> Origin<'o> {
         keys.iter().zip(expiries.into_iter().zip(values)).map(dumped).collect()
     }
 
+    /// Asks how much memory these keys take; `None` where the source does not tell.
+    pub(super) fn memory_usage(
+        &mut self,
+        master: usize,
+        database: u8,
+        keys: &[Vec<u8>],
+    ) -> Result<Vec<Option<usize>>, String> {
+        let replies = self.read(master, database, |link| link.ask_for_each(&[b"MEMORY", b"USAGE"], keys))?;
+        Ok(replies.iter().map(|reply| usize::try_from(reply.as_integer()?).ok()).collect())
+    }
+
+    /// Whether the value of a key fits into the source's spare memory.
+    pub(super) fn has_memory_to_dump(&mut self, master: usize, database: u8, key: &[u8]) -> Result<bool, String> {
+        let memory = self.memory[master];
+        Ok(memory.reply_bytes_max.is_none()
+            || self.memory_usage(master, database, &[key.to_vec()])?[0].is_none_or(|bytes| memory.fits(bytes)))
+    }
+
+    /// Warns if the source has evicted keys.
+    pub(super) fn eviction_warning(&self) -> Option<String> {
+        let count: u64 = self.memory.iter().map(|memory| memory.evicted_count).sum();
+        (count > 0)
+            .then(|| format!("the source has evicted {count} keys during the copy, so the target lacks them too"))
+    }
+
     /// Asks for the types of these keys; `None` where the source does not report the type.
     pub(super) fn types(
         &mut self,
@@ -205,7 +242,7 @@ impl<'o> Origin<'o> {
         keys: &[Vec<u8>],
     ) -> Result<Vec<Option<String>>, String> {
         let name = |reply| if let Value::Simple(name) = reply { Some(name.escape_ascii().to_string()) } else { None };
-        Ok(self.read(master, database, |link| link.ask_for_each(b"TYPE", keys))?.into_iter().map(name).collect())
+        Ok(self.read(master, database, |link| link.ask_for_each(&[b"TYPE"], keys))?.into_iter().map(name).collect())
     }
 }
 

@@ -146,8 +146,8 @@ impl Link {
     }
 
     /// Sends a command for each key in one pipeline, and returns the replies, error replies included.
-    pub(crate) fn ask_for_each(&mut self, command: &[u8], keys: &[Vec<u8>]) -> Result<Vec<Value>, String> {
-        keys.iter().for_each(|key| resp::write_command(&mut self.out, [command, key]));
+    pub(crate) fn ask_for_each(&mut self, command: &[&[u8]], keys: &[Vec<u8>]) -> Result<Vec<Value>, String> {
+        keys.iter().for_each(|key| resp::write_command(&mut self.out, [command, &[key]].concat()));
         let replies = self.flush().and_then(|()| keys.iter().map(|_| self.reply()).collect());
         replies.map_err(|error| self.lost(&error))
     }
