@@ -1,13 +1,15 @@
 //! Backups in an object store: a mock of S3 on 127.0.0.1, and a directory.
 
+use rustix::process::Signal;
 use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
 
+use crate::backup::tool::Tool;
 use crate::harness::nodes::address;
 use crate::harness::s3::{BUCKET, S3, point_at};
-use crate::harness::server::CAIRN;
-use crate::harness::{Directory, Server, Value, outside_program};
+use crate::harness::server::{CAIRN, Process};
+use crate::harness::{Directory, Server, Value, outside_program, wait_for};
 
 const PREFIX: &str = "~ann/100% größe";
 /// Where release 773ccbd has put the backups of that prefix.
@@ -131,4 +133,25 @@ fn a_directory_as_a_store_is_synced_before_its_manifest_counts() {
     let synced: Vec<&str> = trace.lines().filter(|line| line.contains(&in_store)).collect();
     let [log, manifest] = ["/log/0", "/manifest"].map(|name| synced.iter().position(|line| line.contains(name)));
     assert!(log.is_some() && log < manifest, "{trace}");
+}
+
+#[test]
+fn an_object_that_the_store_has_lost_is_sent_again() {
+    let tool = Tool::new();
+    let server = Server::start(&[]);
+    let store = tool.0.join("store");
+    fs::create_dir(&store).expect("it is the test's");
+    let url = format!("file://{}", store.display());
+    let backup = format!("backup backups --store {url} --from {}", address(server.port));
+    let mut running = Process::start(tool.command(&format!("{backup} --follow")), &tool.0.join("log"));
+    let first = wait_for("the backup", || backup::Catalog::open(&tool.0.join("backups")).ok()?.backups.pop());
+    let object = store.join(format!("{}/{}/log/{:020}", first.name(), first.manifest.shards[0].id, 0));
+    wait_for("the upload", || store.join(first.name()).join("manifest").exists().then_some(()));
+    fs::remove_file(&object).expect("it is the test's");
+    running.signal(Signal::INT);
+    assert!(running.end().success() && running.output().contains("has lost a part"), "{}", running.output());
+    tool.does(&format!("verify --store {url}"), &[]);
+    fs::remove_file(&object).expect("it is the test's");
+    tool.does(&backup, &[]);
+    tool.does(&format!("verify --store {url}"), &[]);
 }

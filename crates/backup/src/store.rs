@@ -187,15 +187,41 @@ impl Store {
 
     /// Whether the store has every byte of a backup from [`Self::catalog`]. It downloads nothing.
     pub(crate) fn has_all_files(&self, backup: &Backup) -> Result<bool, Error> {
-        let prefix = self.prefix_of(&backup.path)?;
-        let sizes = self.objects.sizes(&key(prefix, &backup.path, ""))?;
-        Ok(backup.manifest.files.iter().all(|file| {
+        let stored = self.stored_bytes(self.prefix_of(&backup.path)?, &backup.path, &backup.manifest)?;
+        Ok(backup.manifest.files.iter().zip(stored).all(|(file, bytes)| bytes >= file.length_bytes))
+    }
+
+    /// Looks for pieces that were uploaded and are gone, as after a lifecycle rule. The next upload sends them again.
+    /// Returns whether there are any.
+    ///
+    /// # Errors
+    /// If the store cannot be listed.
+    pub fn find_lost_pieces(&mut self, folder: &Path, manifest: &Manifest) -> Result<bool, Error> {
+        let keys: Vec<Key> = manifest.files.iter().map(|file| key(&self.prefix, folder, &file.path)).collect();
+        if !keys.iter().any(|key| self.sent_bytes.contains_key(key)) {
+            return Ok(false);
+        }
+        let mut has_lost = false;
+        for (key, stored) in keys.iter().zip(self.stored_bytes(&self.prefix, folder, manifest)?) {
+            if let Some(sent) = self.sent_bytes.get_mut(key).filter(|sent| **sent > stored) {
+                *sent = stored;
+                has_lost = true;
+            }
+        }
+        Ok(has_lost)
+    }
+
+    /// How much the store has of each file, up to its first missing piece.
+    fn stored_bytes(&self, prefix: &Key, folder: &Path, manifest: &Manifest) -> Result<Vec<u64>, Error> {
+        let sizes = self.objects.sizes(&key(prefix, folder, ""))?;
+        let of_file = |file| {
             let mut offset = 0;
-            while let Some(size) = sizes.get(&piece(prefix, &backup.path, file, offset)).filter(|size| **size > 0) {
+            while let Some(size) = sizes.get(&piece(prefix, folder, file, offset)).filter(|size| **size > 0) {
                 offset += size;
             }
-            offset >= file.length_bytes
-        }))
+            offset
+        };
+        Ok(manifest.files.iter().map(of_file).collect())
     }
 
     /// Downloads a backup from [`Self::catalog`] into the local folder `backup.path`.

@@ -17,6 +17,9 @@ const SLOW_MS: u64 = 15_000;
 /// The pause before the backups of earlier jobs are tried again after an error.
 const BACKFILL_AGAIN_MS: u64 = 300_000;
 
+/// How often the store is searched for lost pieces of the running backup.
+const RECHECK_EVERY_MS: u64 = 300_000;
+
 /// The uploads of one `backup` job. At most one runs at a time.
 pub(super) struct Uploads<'a> {
     terminal: &'a Terminal,
@@ -42,6 +45,7 @@ impl<'a> Uploads<'a> {
             directory: first.path.parent().expect("a backup lies in a directory").to_owned(),
             begun_ms: first.manifest.begun_ms,
             backfill_at_ms: Some(0),
+            recheck_at_ms: 0,
             warnings: Vec::new(),
         };
         Self { terminal, idle: Some(uploader), running: None, changed: BTreeMap::new() }
@@ -78,6 +82,7 @@ impl<'a> Uploads<'a> {
     pub(super) fn finish(&mut self, saved: &Backup) -> Result<(), backup::Error> {
         // The last upload repeats whatever this one has failed to send.
         drop(self.wait());
+        self.idle.iter_mut().for_each(|uploader| uploader.recheck_at_ms = 0);
         self.send(saved);
         self.wait().expect("an upload has begun").map(drop)
     }
@@ -106,6 +111,8 @@ struct Uploader {
     begun_ms: u64,
     /// When the backups of earlier jobs are compared with the store; `None` once that is done.
     backfill_at_ms: Option<u64>,
+    /// When the store is next searched for lost pieces.
+    recheck_at_ms: u64,
     /// What the operator has not been told yet. Older backups never fail an upload.
     warnings: Vec<String>,
 }
@@ -115,6 +122,7 @@ impl Uploader {
         let newest = self.pending.keys().next_back().cloned();
         // `--keep` may have removed an older backup from the directory.
         self.pending.retain(|folder, _| Some(folder) == newest.as_ref() || folder.exists());
+        self.maybe_recheck(now_ms);
         // Upload the newest backup first: it matters most, and an unreadable older one must not block it.
         while let Some(next) = self.pending.last_entry() {
             self.store.upload(next.key(), next.get())?;
@@ -132,6 +140,23 @@ impl Uploader {
         self.warnings.extend(unread.iter().map(|why| format!("--keep leaves a backup that it cannot read: {why}")));
         self.pruned_for = newest;
         Ok(())
+    }
+
+    fn maybe_recheck(&mut self, now_ms: u64) {
+        if now_ms < self.recheck_at_ms {
+            return;
+        }
+        self.recheck_at_ms = now_ms + RECHECK_EVERY_MS;
+        for (folder, manifest) in &self.pending {
+            let name = folder.display();
+            match self.store.find_lost_pieces(folder, manifest) {
+                Ok(false) => (),
+                Ok(true) => {
+                    self.warnings.push(format!("WARNING: the store has lost a part of {name}: sending it again"))
+                }
+                Err(why) => self.warnings.push(format!("WARNING: the copy of {name} cannot be checked: {why}")),
+            }
+        }
     }
 
     /// Uploads what the store lacks of the backups of earlier jobs, the oldest first. A retention policy leaves a later
@@ -176,8 +201,12 @@ impl Uploader {
         // Read the manifest AFTER the lock is free, so that it is the final one.
         let Some(backup) = Catalog::open(folder)?.backups.pop() else { return Ok(()) };
         let end = |backup: &Backup| (backup.manifest.size_bytes(), backup.manifest.reaches_ms);
+        let is_stored = match copy {
+            Some(copy) => end(copy) >= end(&backup) && copy.has_all_files(Some(&self.store))?,
+            None => false,
+        };
         // A job of Cairn 0.3.0 takes no lock, but its backup reaches past the start of this job.
-        if copy.is_some_and(|copy| end(copy) >= end(&backup)) || backup.manifest.reaches_ms > self.begun_ms {
+        if is_stored || backup.manifest.reaches_ms > self.begun_ms {
             return Ok(());
         }
         if let Err(why) = backup::verify(&backup, &mut drop) {
