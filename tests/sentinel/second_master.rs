@@ -96,8 +96,11 @@ fn a_server_that_returns_empty_without_its_initial_members_is_superseded() {
     let master = trio.leader();
     assert_eq!(await_increment(trio.nodes[master].port), 1);
     trio.nodes[master].kill();
-    let empty = Server::launch(CAIRN, trio.nodes[master].port, Directory::new(), Vec::new());
+    let sentinel_port = free_port();
+    let arguments = vec!["--sentinel-port".to_owned(), sentinel_port.to_string()];
+    let empty = Server::launch(CAIRN, trio.nodes[master].port, Directory::new(), arguments);
     await_reply(empty.port, "GET key", "MASTERDOWN");
+    await_reply(sentinel_port, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "IDONTKNOW");
 }
 
 #[test]

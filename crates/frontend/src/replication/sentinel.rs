@@ -168,7 +168,7 @@ impl Service {
             is_lost: is_down,
             at: master,
             is_changing: false,
-            is_withheld: false,
+            is_withheld: self.control.superseded_by().is_some(),
             epoch: status.term,
             replicas,
             sentinels: self.peer_sentinels(),
