@@ -18,6 +18,11 @@ pub fn problems(cluster: &Cluster) -> Vec<Problem> {
             [] if cluster.shards.is_empty() && cluster.has_initial_members => {
                 "wait: the cluster is being formed".to_owned()
             }
+            [] if cluster.nodes.len() == 1 && cluster.shards.is_empty() => {
+                "if this node has lost its directory, run `cairn-admin replace` on a member of its cluster; \
+                 for a new cluster, run `redis-cli --cluster create`"
+                    .to_owned()
+            }
             [] => {
                 "assign them with `redis-cli --cluster create` or `fix`; after a restore, send CLUSTER MEET".to_owned()
             }
