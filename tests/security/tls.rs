@@ -3,6 +3,7 @@
 
 mod authorities;
 mod defaults;
+mod sentinel;
 
 use std::fs;
 use std::process::Stdio;

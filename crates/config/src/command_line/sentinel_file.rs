@@ -320,8 +320,8 @@ fn sentinel(args: &[&[u8]], variables: &[(String, Vec<u8>)], files: &dyn Files) 
         })?;
     }
     let loaded = loader.finish(Some(path))?;
-    if loaded.settings.port == 0 {
-        return Err(wrong("a Sentinel needs a port: its clients have nothing else to ask"));
+    if loaded.settings.client_port() == 0 {
+        return Err(wrong("a Sentinel needs a port or a tls-port: its clients have nothing else to ask"));
     }
     Ok(Invocation::Sentinel(Box::new(SentinelCommand { loaded, sentinel })))
 }

@@ -138,9 +138,18 @@ async fn watch(
     audit: AuditLog,
     (stop, asks_to_stop): (Arc<Notify>, Arc<Notify>),
 ) {
-    let (port, id) = (config.current().client_port(), lines.id.clone());
-    let watch =
-        Watch::new(lines, port, SystemClock, stream::connect, resolve, Box::new(move || asks_to_stop.notify_one()));
+    let settings = config.current();
+    let (port, id) = (settings.client_port(), lines.id.clone());
+    // As in Redis, Sentinels connect to each other in the same way as to the servers.
+    let announced = if settings.encrypts_outgoing() && settings.tls_port != 0 { settings.tls_port } else { port };
+    let watch = Watch::new(
+        lines,
+        announced,
+        SystemClock,
+        stream::connect,
+        resolve,
+        Box::new(move || asks_to_stop.notify_one()),
+    );
     let server =
         SentinelServer::new(Rc::clone(&watch), config.clone(), SystemClock, process(port, id), audit.into_recorder());
     drop(spawn(serve(listeners, server, config.clone())));

@@ -126,7 +126,7 @@ fn start(
 ) -> Result<Child, String> {
     let directory = home.join(&master.name);
     fs::create_dir_all(&directory).map_err(|why| format!("{}: {why}", directory.display()))?;
-    let port = port_of(home, &master.name, settings.port)?;
+    let port = port_of(home, &master.name, settings.client_port())?;
     let program = std::env::current_exe().map_err(|why| why.to_string())?;
     let mut command = Command::new(program);
     command.arg0("cairn-voter").arg("--vote-in").arg(invitation.map_or("-", |invitation| &invitation.peer));

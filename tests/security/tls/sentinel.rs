@@ -1,0 +1,33 @@
+//! A master and a Sentinel that connect to each other with TLS.
+
+use super::Authority;
+use crate::harness::server::{CAIRN, FILE, free_port};
+use crate::harness::{Directory, Server, wait_for};
+
+/// Starts a process with these ports and these further lines in its file.
+fn launch(authority: &Authority, [port, tls_port]: [u16; 2], lines: &str, arguments: &[&str]) -> Server {
+    let [certificate, key, ca] = ["server.crt", "server.key", "ca.crt"].map(|file| authority.path(file));
+    let files = format!("tls-cert-file {certificate}\ntls-key-file {key}\ntls-ca-cert-file {ca}");
+    let directory = Directory::new();
+    std::fs::write(directory.join(FILE), format!("{files}\ntls-port {tls_port}\ntls-replication yes\n{lines}\n"))
+        .unwrap();
+    let mut server = Server::launch(CAIRN, port, directory, arguments.iter().map(ToString::to_string).collect());
+    wait_for("the start", || server.process().output().contains("Ready to accept connections").then_some(()));
+    server
+}
+
+#[test]
+#[ignore = "needs OpenSSL"]
+fn a_sentinel_announces_its_tls_port() {
+    let authority = Authority::new();
+    for plain_port in [free_port(), 0] {
+        let [master_port, sentinel_port] = [free_port(), free_port()];
+        let master = launch(&authority, [free_port(), master_port], "", &[]);
+        let mut listener = master.client();
+        listener.run("SUBSCRIBE __sentinel__:hello");
+        let monitor = format!("sentinel monitor shop 127.0.0.1 {master_port} 1");
+        let _sentinel = launch(&authority, [plain_port, sentinel_port], &monitor, &["--sentinel"]);
+        let hello = listener.reply().unwrap().elements()[2].text();
+        assert!(hello.starts_with(&format!("127.0.0.1,{sentinel_port},")), "{hello}");
+    }
+}
