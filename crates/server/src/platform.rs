@@ -211,7 +211,7 @@ fn network(settings: &Settings, node: NodeId, tls: &Tls) -> anyhow::Result<(Netw
     tls.guard_peers(&config.access);
     config.source_address = crate::net::source_address::current;
     config.limits.message_bytes_max = MESSAGE_BYTES_MAX;
-    let (open_port, later) = on_demand_port(settings);
+    let (open_port, later) = on_demand_port(settings, tls.clone());
     let network: Network = Box::new(move |peers| {
         let links = PeerLinks::new(config);
         let serving = listeners.into_iter().map(|listener| serve(links.clone(), listener, peers.clone()));
@@ -224,7 +224,7 @@ fn network(settings: &Settings, node: NodeId, tls: &Tls) -> anyhow::Result<(Netw
 
 /// Prepares the peer port that a server opens on demand, when it gains peers at runtime. Returns the function that
 /// opens the port, and a receiver of the opened sockets.
-fn on_demand_port(settings: &Settings) -> (OpenPort, mpsc::Receiver<TcpListener>) {
+fn on_demand_port(settings: &Settings, tls: Tls) -> (OpenPort, mpsc::Receiver<TcpListener>) {
     let (opened, later) = mpsc::channel(ON_DEMAND_SOCKETS_MAX);
     let (addresses, backlog) = (settings.bind.clone(), settings.tcp_backlog);
     let known = std::sync::Mutex::new(None);
@@ -239,6 +239,7 @@ fn on_demand_port(settings: &Settings) -> (OpenPort, mpsc::Receiver<TcpListener>
             opened.try_send(listener).map_err(|_| io::Error::other("too many addresses in bind"))?;
         }
         *known = Some(port);
+        tls.gain_peers();
         Ok(())
     };
     (Box::new(open), later)

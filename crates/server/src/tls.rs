@@ -66,6 +66,8 @@ struct Shared {
     has_bad_files: AtomicBool,
     /// Earlier CAs of this process have accepted the certificate that it had then.
     has_trusted_itself: AtomicBool,
+    /// The server has gained peers at run time, as through REPLICAOF.
+    has_gained_peers: AtomicBool,
     peers: PeerRules,
 }
 
@@ -116,6 +118,7 @@ impl Tls {
             has_opened: Notify::new(),
             has_bad_files: AtomicBool::new(false),
             has_trusted_itself: AtomicBool::new(false),
+            has_gained_peers: AtomicBool::new(false),
             peers: PeerRules::default(),
         };
         let tls = Self { shared: Arc::new(shared) };
@@ -132,6 +135,11 @@ impl Tls {
     /// The rustls configuration for connections to other servers; `None` without a certificate or without trusted CAs.
     pub(crate) fn outgoing(&self) -> Option<Arc<rustls::ClientConfig>> {
         self.material()?.outgoing.clone()
+    }
+
+    /// Records that other servers know this one by its client port from now on.
+    pub(crate) fn gain_peers(&self) {
+        self.shared.has_gained_peers.store(true, Ordering::Relaxed);
     }
 
     fn install(&self, material: Option<Arc<TlsMaterial>>) {
@@ -169,7 +177,7 @@ impl Tls {
             return Ok(());
         }
         if next.tls_port != settings.tls_port {
-            if settings.port == 0 && settings.has_peers() {
+            if settings.port == 0 && (settings.has_peers() || self.shared.has_gained_peers.load(Ordering::Relaxed)) {
                 let why = "it cannot change while port is 0: the other nodes know this one by it".to_owned();
                 return Err(("tls-port", why));
             }

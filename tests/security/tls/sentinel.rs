@@ -1,8 +1,9 @@
-//! A master and a Sentinel that connect to each other with TLS.
+//! Masters, replicas and Sentinels that connect to each other with TLS.
 
 use super::Authority;
 use crate::harness::server::{CAIRN, FILE, free_port};
 use crate::harness::{Directory, Server, wait_for};
+use crate::sentinel::promotion::await_reply;
 
 /// Starts a process with these ports and these further lines in its file.
 fn launch(authority: &Authority, [port, tls_port]: [u16; 2], lines: &str, arguments: &[&str]) -> Server {
@@ -30,4 +31,15 @@ fn a_sentinel_announces_its_tls_port() {
         let hello = listener.reply().unwrap().elements()[2].text();
         assert!(hello.starts_with(&format!("127.0.0.1,{sentinel_port},")), "{hello}");
     }
+}
+
+#[test]
+#[ignore = "needs OpenSSL"]
+fn the_only_port_of_a_server_with_a_replica_cannot_change() {
+    let (authority, port) = (Authority::new(), free_port());
+    let _master = launch(&authority, [0, port], "", &[]);
+    let replica = launch(&authority, [free_port(), free_port()], &format!("replicaof 127.0.0.1 {port}"), &[]);
+    await_reply(replica.port, "INFO replication", "master_link_status:up");
+    let change = redis::cmd("CONFIG").arg("SET").arg("tls-port").arg(free_port()).exec(&mut authority.redis_rs(port));
+    assert!(change.unwrap_err().to_string().contains("the other nodes know this one by it"));
 }
