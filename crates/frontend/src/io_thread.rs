@@ -78,6 +78,7 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
                 node.backend.close_idle_connections(),
                 node.request_ids.release_idle_sessions(),
                 node.queries.cursors.expire_regularly(&node.clock),
+                node.evict_clients_for_writes(),
                 second_master::watch(&node),
                 recover_transactions(&node)
             );

@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::harness::server::info;
+use crate::harness::server::{UNDER_SMALL_RLIMIT, info};
 use crate::harness::{Client, Server, TIMEOUT, Value, wait_for, wire};
 
 const MB: usize = 1024 * 1024;
@@ -276,4 +276,24 @@ fn many_clients_that_send_first_are_all_served() {
     for _ in 0..8 {
         assert_eq!(is_done.recv_timeout(TIMEOUT), Ok(3000 * (2 + 2000)));
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn writes_resume_although_stuck_clients_have_taken_all_memory() {
+    let server = Server::start_program(UNDER_SMALL_RLIMIT, &[]);
+    let mut control = server.client();
+    let mut is_refused = || control.call(&[b"SET", b"small", &[0; 1000]]).is_error("OOM");
+    let transaction = [wire::encode(&[b"MULTI"]), wire::encode(&[b"ECHO", &[0; 10_000]]).repeat(100)].concat();
+    let mut stuck = Vec::new();
+    while !is_refused() {
+        assert!(stuck.len() < 1000, "the memory has a limit");
+        let mut client = server.client();
+        // The server may close this client.
+        drop(client.send(&transaction).and_then(|()| (0..=100).try_for_each(|_| client.reply().map(drop))));
+        stuck.push(client);
+    }
+    wait_for("memory for a large write", || {
+        (control.run("SETRANGE large 4000000 x") == Value::Integer(4_000_001)).then_some(())
+    });
 }

@@ -1,5 +1,5 @@
 //! Enforces `maxmemory-clients`, the limit on the memory of all clients together, by closing the biggest ones. The same
-//! happens when their buffers take the last of the node's memory.
+//! happens when their buffers take the last of the node's memory, or leave none for writes for some seconds.
 //!
 //! Each connection reports its memory use whenever the amount has changed noticeably ([`Service::record_held_bytes`]).
 //! A report costs one atomic addition.
@@ -7,6 +7,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use config::Settings;
 use raft::Clock;
@@ -24,6 +25,8 @@ const GROWTH_BYTES_MIN: u64 = 1 << 20;
 /// `KEPT_BYTES_MIN`. One reply of the largest size that a full node allows is less.
 const KEPT_SHARE: u64 = 32;
 const KEPT_BYTES_MIN: u64 = 8 << 20;
+/// For so many seconds in a row, clients may hold the memory that writes need.
+const CROWDED_SECONDS_MAX: u32 = 5;
 
 impl Service {
     /// Enforces `maxmemory-clients` from now on, and follows changes of the directive.
@@ -53,11 +56,14 @@ impl Service {
             if limit.is_reached() && is_due() {
                 self.evict_clients();
             }
+            if limit.bytes() > KEPT_BYTES_MIN {
+                limit.holds_much.notify_one();
+            }
             let memory = &self.stats.memory;
             if limit.has_grown_by((memory.free_bytes() / GROWTH_SHARE).max(GROWTH_BYTES_MIN))
                 && let Some(sample) = memory.measure().filter(|sample| sample.spare_bytes() < 0)
             {
-                let kept_bytes = (sample.limit_bytes / KEPT_SHARE).max(KEPT_BYTES_MIN);
+                let kept_bytes = kept_bytes(sample.limit_bytes);
                 // The tasks of evicted clients may wait behind many that build further replies. This one runs now.
                 if limit.unfreed_bytes() >= KEPT_BYTES_MIN
                     && bytes >= GROWTH_BYTES_MIN
@@ -67,6 +73,26 @@ impl Service {
                 }
                 if is_due() {
                     self.evict_clients_above(limit.bytes().saturating_add_signed(sample.spare_bytes()).max(kept_bytes));
+                }
+            }
+        }
+    }
+
+    /// Halves the memory of the clients whenever it has left writes no room for some seconds. Buffers may use the safety
+    /// margin and writes may not, so clients that stop reading would otherwise stop all shards of this node.
+    pub(crate) async fn evict_clients_for_writes(&self) {
+        let (limit, memory) = (&self.clients.limit, &self.stats.memory);
+        loop {
+            limit.holds_much.notified().await;
+            let mut crowded_seconds = 0;
+            while limit.bytes() > KEPT_BYTES_MIN {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                let Some(sample) = memory.measure() else { continue };
+                let is_crowded = memory.free_bytes() < limit.bytes() / GROWTH_SHARE;
+                crowded_seconds = if is_crowded { crowded_seconds + 1 } else { 0 };
+                if crowded_seconds == CROWDED_SECONDS_MAX {
+                    crowded_seconds = 0;
+                    self.evict_clients_above((limit.bytes() / 2).max(kept_bytes(sample.limit_bytes)));
                 }
             }
         }
@@ -112,4 +138,9 @@ impl Service {
         self.kill(client);
         self.clients.limit.record_evicted(client);
     }
+}
+
+/// What all clients together may hold on a full node with this memory limit.
+fn kept_bytes(limit_bytes: u64) -> u64 {
+    (limit_bytes / KEPT_SHARE).max(KEPT_BYTES_MIN)
 }

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use config::{ClientsMemory, Settings};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use super::Client;
 
@@ -29,6 +30,8 @@ pub(crate) struct ClientMemoryLimit {
     /// Locked while clients are being evicted. Holds the earliest time for the next search for clients to evict, by the
     /// monotonic clock.
     pub(crate) closing: Mutex<u64>,
+    /// Notified while the total is large enough to matter to writes.
+    pub(crate) holds_much: Notify,
     /// How many clients were closed.
     pub(crate) evicted: AtomicU64,
 }
@@ -42,6 +45,7 @@ impl Default for ClientMemoryLimit {
             lowest_bytes: AtomicU64::new(0),
             unfreed_bytes: AtomicI64::new(0),
             closing: Mutex::default(),
+            holds_much: Notify::new(),
             evicted: AtomicU64::new(0),
         }
     }
