@@ -6,17 +6,40 @@
 //! - If the directive is gone, replication ends, as after a restart of Redis.
 //! - The file holds the directive's address, followed by [`FOLLOWING`]. A promotion cuts that word off, which needs no
 //!   free space. The directive then has no effect, because a full sync would erase the writes since the promotion.
+//!
+//! Between a restore and the first start, the file holds [`RESTORED`]. A start with the directive is then refused: to obey
+//! would erase the restored data, and to ignore it might make a second master.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, bail};
 use node::Node;
-use node::config::{Config, Member};
+use node::config::{Config, Member, Settings};
 
 const FILE: &str = "cairn-replicaof";
 const FOLLOWING: &str = " following";
+const RESTORED: &[u8] = b"restored";
+
+/// Records that the data in `dir` comes from a backup.
+pub(crate) fn mark_restored(dir: &Path) -> anyhow::Result<()> {
+    Ok(storage::replace_file(&dir.join(FILE), RESTORED)?)
+}
+
+/// Fails if the directive would erase data that has just been restored.
+pub(crate) fn refuse_after_restore(settings: &Settings) -> anyhow::Result<()> {
+    if let Some(source) = &settings.replicaof
+        && storage::read_if_present(&Path::new(&settings.dir).join(FILE))?.as_deref() == Some(RESTORED)
+    {
+        bail!(
+            "replicaof would replace the restored data in {} with that of {source}. To serve the restored data, remove \
+             replicaof, and make any other server a replica of this one. To copy {source}, empty that directory",
+            settings.dir
+        );
+    }
+    Ok(())
+}
 
 /// Compares the directive with that of the last start. Called before clients are admitted.
 pub(crate) async fn at_start(node: &Node, config: &Config) -> anyhow::Result<()> {

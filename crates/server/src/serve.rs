@@ -213,6 +213,7 @@ async fn start_node(
     }
     crate::process::thread_limit::check()?;
     crate::tools::backups::refuse_unfinished_restore(&settings.dir)?;
+    crate::configured_source::refuse_after_restore(&settings)?;
     outdated_directory::refuse(&settings.dir)?;
     let opened = platform::open(&settings.dir, store_options)?;
     let left_at = sole_voter::at_start(&settings, &opened).await?;

@@ -3,9 +3,11 @@
 use super::{Follower, copy_disk, moment, roll_back};
 use crate::backup::tool::Tool;
 use crate::harness::nodes::{Nodes, address};
-use crate::harness::{Server, wait_for};
+use crate::harness::server::{CAIRN, answers, free_port};
+use crate::harness::{Directory, Server, Value, wait_for};
 use crate::operations::admin_cli::Admin;
 use crate::replication::replicaof::fill;
+use crate::sentinel::promotion::await_reply;
 
 #[test]
 fn the_suggested_times_lie_outside_the_gaps_of_all_shards() {
@@ -71,4 +73,28 @@ fn a_restore_asks_between_a_server_and_its_clone() {
     tool.does(&format!("backup backups --from {}", address(clone.port)), &[]);
     tool.does(&format!("backup backups --from {}", address(original.port)), &["does not continue"]);
     tool.fails(&format!("restore backups --files out --at {at}"), &["two servers or clusters ran"]);
+}
+
+#[test]
+fn a_replicaof_line_does_not_erase_restored_data() {
+    let (tool, old) = (Tool::new(), Server::start(&[]));
+    fill(&mut old.client(), &["SET a 1"]);
+    tool.does(&format!("backup backups --from {}", address(old.port)), &[]);
+    fill(&mut old.client(), &["FLUSHALL"]);
+    let home = Directory::new();
+    tool.does(&format!("restore backups --dir {}", home.join("data").display()), &[]);
+    let source = format!("127.0.0.1 {}", old.port);
+    let mut restored = Server::launch(CAIRN, free_port(), home, vec!["--replicaof".to_owned(), source.clone()]);
+    assert!(!restored.process().end().success());
+    assert!(restored.process().output().contains("replicaof would replace the restored data"));
+    restored.replace_argument(&source, "no one");
+    restored.relaunch();
+    wait_for("the start", || answers(restored.port).then_some(()));
+    assert_eq!(restored.client().run("GET a"), Value::bulk("1"));
+
+    // After the first start, the directive is the operator's choice.
+    restored.replace_argument("no one", &source);
+    restored.kill();
+    restored.restart();
+    await_reply(restored.port, "INFO replication", "master_link_status:up");
 }

@@ -29,10 +29,10 @@ use super::rebuild::{Entries, Rebuild, Rebuilt, snapshot_of};
 use super::staging::Staging;
 use super::verify::read_all;
 use super::{open_store, refuse_url, runtime};
-use crate::platform;
 use crate::tools::import_job::existing;
 use crate::tools::scratch::Scratch;
 use crate::tools::terminal::Terminal;
+use crate::{configured_source, platform};
 
 const USERS_OF_BACKUP: &str = "the users and passwords of the backup take precedence over those in the node's files. \
                                If a password has changed since, restore with --skip-users";
@@ -410,12 +410,16 @@ impl Restore<'_> {
         let has_users = if keeps_log { !rebuilt.stored_users.is_empty() } else { self.has_logins(&rebuilt)? };
         lines.extend((has_users && !skips_users).then(|| USERS_OF_BACKUP.to_owned()));
         node::config::mark_restored(&staging.result()).with_context(|| format!("{dir} stays as it was"))?;
+        if slots.is_none() && !settings.has_peers() {
+            configured_source::mark_restored(&staging.result()).with_context(|| format!("{dir} stays as it was"))?;
+        }
         staging.finish(self.arguments.config.as_deref())?;
         lines.push(self.conclusion(&dir, &rebuilt));
         lines.extend(slots.as_ref().and_then(|slots| self.advice_for_other_masters(slots)));
         let last_database = rebuilt.key_counts().into_keys().max().filter(|database| *database > 0);
         lines.push(match slots {
             None if settings.has_peers() => "start this node, and the others with EMPTY directories: each node that is restored is a master of its own".to_owned(),
+            None if settings.replicaof.is_some() => "remove replicaof from the configuration, and start this server as the master".to_owned(),
             None => "start cairn-server with this dir, as a server on its own".to_owned(),
             Some(slots) => format!(
                 "it has the slots {}-{}: start cairn-server with this dir and cluster-enabled yes{}, and let the masters meet with CLUSTER MEET",
