@@ -93,6 +93,7 @@ fn keys_that_only_the_target_has_are_reported_or_deleted() {
     tool.does(&import, &["WARNING: the target has 2 keys that the source lacks"]);
     assert!(there.run("HLEN h") > Value::Integer(1), "the import has waited for the last field");
     fill(&mut there, &["DEL h", "SET a 1"]);
+    tool.does(&format!("{import} --mirror --dry-run"), &["--mirror would DELETE 3 keys"]);
     assert!(!tool.does(&format!("{import} --mirror"), &["deletes only keys"]).contains("WARNING"));
     assert_eq!(keys(target.port), keys(source.port));
     fill(&mut there, &["ACL SETUSER kept on >secret"]);

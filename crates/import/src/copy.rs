@@ -119,11 +119,14 @@ struct LiveCopy<'a> {
 impl LiveCopy<'_> {
     fn run(&mut self) -> Result<Summary, String> {
         let mut definitions = self.read_definitions()?;
-        let preflight = checks::preflight(&mut self.origin, &mut self.keys, self.options.is_dry_run)?;
+        let mut preflight = checks::preflight(&mut self.origin, &mut self.keys, self.options.is_dry_run)?;
         if self.options.deletes_others && self.keys.total == 0 {
             checks::refuse_to_empty(&mut self.keys.writer.target)?;
         }
         if self.options.is_dry_run {
+            if self.options.deletes_others {
+                checks::count_target(&mut self.keys, &mut preflight)?;
+            }
             leftovers::remove(&mut self.keys.writer, true)?;
             self.plan_indexes(&definitions)?;
             self.plan_modules(&mut definitions)?;
@@ -299,6 +302,7 @@ impl LiveCopy<'_> {
             warnings: surplus(&databases)
                 .filter(|_| !self.options.deletes_others && !self.options.is_dry_run)
                 .into_iter()
+                .chain(deletions(&databases).filter(|_| self.options.deletes_others && self.options.is_dry_run))
                 .chain(self.keys.uncompared.clone())
                 .chain(self.surplus_users.clone())
                 .chain(self.source_warnings.clone())
@@ -317,4 +321,10 @@ fn surplus(databases: &Counts) -> Option<String> {
     (others > 0).then(|| {
         format!("the target has {others} keys that the source lacks: cairn-admin import --mirror deletes such keys")
     })
+}
+
+/// Returns the warning of a dry run about the keys that `--mirror` would delete.
+fn deletions(databases: &Counts) -> Option<String> {
+    let others = databases.values().map(|compared| compared.target.saturating_sub(compared.existing)).sum::<u64>();
+    (others > 0).then(|| format!("--mirror would DELETE {others} keys of the target"))
 }

@@ -173,14 +173,7 @@ pub(super) fn compare(
         return Err(lacks(&keys.writer.target, missing, &example));
     }
     keys.uncompared = values.finish(&mut keys.writer.target)?;
-    // Include the databases in which only the target has keys.
-    for database in keys.writer.target.info()?.map(|info| info.databases()).transpose()?.unwrap_or_default().into_keys()
-    {
-        counts.entry(database).or_default();
-    }
-    for (database, compared) in &mut counts {
-        compared.target = keys.writer.target.key_count(*database)?;
-    }
+    count_target(keys, &mut counts)?;
     for (database, size) in origin.sizes()? {
         let listed = counts.get(&database).map_or(0, |compared| compared.source) + skipped_in(keys, database);
         // SCAN leaves out the keys that have expired; INFO counts them until they are removed.
@@ -192,6 +185,18 @@ pub(super) fn compare(
         }
     }
     Ok(Comparison::Equal(counts))
+}
+
+/// Counts the target's keys, also in the databases that the source does not use.
+pub(super) fn count_target(keys: &mut KeyCopier<'_>, counts: &mut Counts) -> Result<(), String> {
+    let target = &mut keys.writer.target;
+    for database in target.info()?.map(|info| info.databases()).transpose()?.unwrap_or_default().into_keys() {
+        counts.entry(database).or_default();
+    }
+    for (database, compared) in counts {
+        compared.target = target.key_count(*database)?;
+    }
+    Ok(())
 }
 
 /// Whether a key is gone from the source, or is about to expire there.
