@@ -110,3 +110,15 @@ fn a_sentinel_does_not_take_the_import_for_a_replica() {
         wait_for("the replica", || Some(client.run("SENTINEL REPLICAS m").elements().len()).filter(|count| *count > 0));
     assert_eq!(known, 1);
 }
+
+#[test]
+#[ignore = "needs Redis 8"]
+fn a_failover_that_waits_for_the_import_is_aborted() {
+    let (tool, source, target) = (Tool::new(), start_redis(), Server::start(&[]));
+    let mut running = follow(&tool, &source, &target);
+    fill(&mut source.client(), &["SET a 1", "FAILOVER", "SET a 2"]);
+    wait_for("the notice", || running.output().contains("FAILOVER was aborted").then_some(()));
+    running.signal(Signal::INT);
+    assert!(running.end().success(), "{}", running.output());
+    assert_eq!(target.client().run("GET a"), Value::bulk("2"));
+}

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::remote::info::InfoFields;
 use crate::remote::layout::Endpoint;
+use crate::remote::link::Link;
 
 /// The longest chain of replicas that is followed up to its master.
 const CHAIN_MAX: usize = 8;
@@ -79,4 +80,19 @@ pub(super) fn upstream(source: &Endpoint, replica: &InfoFields) -> impl Iterator
         (master.field("master_replid") == info.field("master_replid")).then_some(master)
     };
     std::iter::successors(master_of(replica), master_of).take(CHAIN_MAX)
+}
+
+/// Aborts a FAILOVER that Redis has accepted only because it counts the copy as a replica. It would pause all writes
+/// for ever. Returns what the operator has to know.
+pub(super) fn abort_failover_to_copy(link: &mut Link) -> Option<String> {
+    let info = InfoFields::ask(link, "replication").ok()?;
+    let is_stuck = match info.field("master_failover_state")? {
+        "waiting-for-sync" => info.replica_addresses().next().is_none(),
+        "failover-in-progress" => info.field("master_port") == Some("0"),
+        _ => false,
+    };
+    is_stuck.then(|| match link.ask(&[b"FAILOVER", b"ABORT"]) {
+        Ok(_) => format!("{} cannot fail over to an import, so its FAILOVER was aborted", link.address()),
+        Err(why) => format!("WARNING: {} takes NO WRITES until you send it FAILOVER ABORT ({why})", link.address()),
+    })
 }

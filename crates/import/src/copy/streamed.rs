@@ -8,6 +8,7 @@ use std::fs::File;
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::time::Duration;
 
+use super::failover::abort_failover_to_copy;
 use super::keys::{KeyCopier, Pass};
 use super::origin::Origin;
 use crate::batch::Batch;
@@ -133,20 +134,22 @@ impl Streams {
         self.all.iter().map(|(stream, _)| stream.indexes())
     }
 
-    /// Keeps the masters from closing their streams, unless one shuts down. A stream that has broken is resumed when it
+    /// Keeps the masters from closing their streams, unless one waits for them. A stream that has broken is resumed when it
     /// is read.
     pub(super) fn tend(&mut self, origin: &mut Origin<'_>) {
-        self.close_at_shutdown(origin);
+        self.close_if_awaited(origin);
         self.all.iter_mut().for_each(|(stream, _)| drop(stream.keep_alive()));
     }
 
-    /// Closes the streams if a master shuts down. Before its last save it waits until all replicas have acknowledged
-    /// its offset, which a copy never does, and a service manager may kill it meanwhile.
-    fn close_at_shutdown(&mut self, origin: &mut Origin<'_>) {
+    /// Closes the streams if a master waits until its replicas have acknowledged its offset, which a copy never does.
+    /// It waits so in a FAILOVER, and before the last save of a shutdown, when a service manager may kill it.
+    fn close_if_awaited(&mut self, origin: &mut Origin<'_>) {
         // The next master may be sending its file. The next read notices a broken link.
         let stopping = origin.masters.iter_mut().take(self.all.len() + 1).find_map(|link| {
-            InfoFields::ask(link, "server").ok()?.field("shutdown_in_milliseconds")?;
-            Some(format!("{} shuts down", link.address()))
+            match InfoFields::ask(link, "server").ok()?.field("shutdown_in_milliseconds") {
+                Some(_) => Some(format!("{} shuts down", link.address())),
+                None => abort_failover_to_copy(link),
+            }
         });
         if stopping.is_some() {
             self.lost = stopping;
@@ -193,7 +196,7 @@ impl Streams {
 
     /// Reads each stream up to its master's offset, and records what has changed.
     fn read_all(&mut self, origin: &mut Origin<'_>, now_ms: u64) {
-        self.close_at_shutdown(origin);
+        self.close_if_awaited(origin);
         let read = |(master, (stream, changed)): (usize, &mut (ReplicationStream, DirtyKeys))| {
             let end = offset_of(&mut origin.masters[master]).or_else(|_| offset_of(origin.revive(master)?))?;
             stream.read_until(end, now_ms, changed).or_else(|_| {
