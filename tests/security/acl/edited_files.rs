@@ -103,3 +103,19 @@ fn an_edit_reaches_servers_that_have_never_run_an_acl_command() {
     wait_for("the edit on all nodes", || trio.nodes.iter().all(|node| logs_in(node, "ann second")).then_some(()));
     assert!(trio.nodes.iter().all(|node| !logs_in(node, "ann first") && !logs_in(node, "gone pw")));
 }
+
+#[test]
+fn an_edit_does_not_undo_the_first_command_after_the_start() {
+    let mut server = Server::start(&[]);
+    // The command races with the start, which shares the edit.
+    for round in 0..20 {
+        write(&server.directory().join(FILE), &format!("user app on >filed{round}\n"));
+        server.kill();
+        server.relaunch();
+        let mut client = wait_for("a connection", || Client::try_connect(wire::local(server.port), TIMEOUT).ok());
+        let mut is_set = |_| client.run("ACL SETUSER app resetpass >commanded") == Value::ok();
+        wait_for("the change", || (0..1000).any(&mut is_set).then_some(()));
+        run_all(&server, &[&format!("ACL SETUSER other{round}")]);
+        assert!(logs_in(&server, "app commanded"), "round {round}");
+    }
+}

@@ -34,6 +34,8 @@ pub(crate) struct AuthState {
     pub(crate) audit: Arc<AuditTrail>,
     /// The changes of users that this node has acknowledged to its clients.
     pub(crate) user_changes: Arc<UserChanges>,
+    /// Held by the change of users that shares the edits in the node's files.
+    pub(crate) sharing_edits: tokio::sync::Mutex<()>,
     /// When a check first found the node cut off from its cluster, by the monotonic clock; 0 if it is not cut off.
     cut_off_since_ns: AtomicU64,
 }
@@ -42,6 +44,7 @@ impl AuthState {
     pub(crate) fn new(config: &Config, acl_log: Arc<AclRefusals>, audit: Arc<AuditTrail>) -> Self {
         Self {
             user_changes: UserChanges::new(config),
+            sharing_edits: tokio::sync::Mutex::default(),
             renames: Arc::clone(&config.current().renames),
             unauthenticated: UnauthenticatedConnections::default(),
             login_throttle: LoginThrottle::default(),

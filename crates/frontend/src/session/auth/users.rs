@@ -165,6 +165,8 @@ async fn commit_users(
     change: impl Fn(&Users) -> Result<(Users, Done), ErrorLine>,
 ) -> Result<Done, ErrorLine> {
     let (config, control) = (&node.config, &node.control);
+    // Between the commit and `drop_user_edits`, a concurrent change would apply the edits again, and undo this one.
+    let sharing = if config.has_user_edits() { Some(node.auth.sharing_edits.lock().await) } else { None };
     for _ in 0..TRIES_MAX {
         // Read the version BEFORE the users, so that the users have at least this version.
         let version = control.users_version();
@@ -188,6 +190,7 @@ async fn commit_users(
             config.drop_user_edits();
             // Otherwise a start after a crash would apply the edits again, and undo this change.
             config.record_initial_users();
+            drop(sharing);
             control.users_are_everywhere(version + u64::from(is_news)).await;
             await_saved(config).await;
             node.auth.user_changes.acknowledge(&next);
