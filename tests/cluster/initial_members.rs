@@ -51,6 +51,8 @@ fn a_drained_node_that_returns_empty_replaces_its_former_self() {
     let (code, said, errors) = admin.run(&format!("drain {}", address(ports[3])));
     assert_eq!(code, 0, "{said}{errors}");
     wait_for("an empty shard with one voter", || (nodes[3].info("raft_voters") == "1").then_some(()));
+    // The topology drops the other replicas of that shard a little later, which no command shows.
+    std::thread::sleep(std::time::Duration::from_secs(4));
     let former = nodes[3].client().run("CLUSTER MYID").text();
     nodes[3].kill();
     std::fs::remove_dir_all(nodes[3].directory().join("data")).expect("it is the test's");
