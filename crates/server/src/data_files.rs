@@ -27,7 +27,7 @@ const ENTRY_BYTES: usize = 2 << 20;
 /// How often the progress of loading is logged.
 const LOG_EVERY_NS: u64 = 10_000_000_000;
 
-/// Which of the directives that choose the files the operator has set.
+/// Whether the operator has set these directives, which decide what is loaded.
 #[derive(Clone, Copy)]
 pub(crate) struct GivenDirectives {
     pub(crate) appendonly: bool,

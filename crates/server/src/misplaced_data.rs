@@ -14,7 +14,7 @@ use crate::process::files::{absolute, read_at_most};
 /// How much of the configuration file is searched for `dir`.
 const FILE_BYTES_MAX: usize = 16 << 20;
 
-/// Fails in those two cases. `settings.dir` is as the operator has written it, and `file` is the configuration file.
+/// Fails if the data is elsewhere. `settings.dir` is as the operator has written it; `file` is the configuration file.
 pub(crate) fn refuse(settings: &Settings, file: Option<&Path>) -> anyhow::Result<()> {
     let dir = Path::new(&settings.dir);
     if settings.is_proxy_only() || storage::is_data_directory(dir) || data_files::are_present(settings) {

@@ -25,6 +25,8 @@ const GROWTH_BYTES_MIN: u64 = 1 << 20;
 /// `KEPT_BYTES_MIN`. One reply of the largest size that a full node allows is less.
 const KEPT_SHARE: u64 = 32;
 const KEPT_BYTES_MIN: u64 = 8 << 20;
+/// Clients crowd out writes if the free memory is less than this share of what they hold.
+const CROWDED_SHARE: u64 = 16;
 /// For so many seconds in a row, clients may hold the memory that writes need.
 const CROWDED_SECONDS_MAX: u32 = 5;
 
@@ -78,8 +80,8 @@ impl Service {
         }
     }
 
-    /// Halves the memory of the clients whenever it has left writes no room for some seconds. Buffers may use the safety
-    /// margin and writes may not, so clients that stop reading would otherwise stop all shards of this node.
+    /// Frees half of the clients' memory when writes have had none for some seconds. Buffers may use the safety margin
+    /// and writes may not, so clients that stop reading would otherwise stop all shards of this node.
     pub(crate) async fn evict_clients_for_writes(&self) {
         let (limit, memory) = (&self.clients.limit, &self.stats.memory);
         loop {
@@ -88,7 +90,7 @@ impl Service {
             while limit.bytes() > KEPT_BYTES_MIN {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 let Some(sample) = memory.measure() else { continue };
-                let is_crowded = memory.free_bytes() < limit.bytes() / GROWTH_SHARE;
+                let is_crowded = memory.free_bytes() < limit.bytes() / CROWDED_SHARE;
                 crowded_seconds = if is_crowded { crowded_seconds + 1 } else { 0 };
                 if crowded_seconds == CROWDED_SECONDS_MAX {
                     crowded_seconds = 0;

@@ -45,7 +45,10 @@ impl FanOut {
         mut replicas: Vec<Arc<Replica>>,
         seed: u64,
     ) -> Option<Self> {
-        let AcrossShards::All(merge) = spec.fans_out().then_some(spec.across_shards)? else { return None };
+        let merge = match spec.across_shards {
+            AcrossShards::All(merge) if spec.fans_out() => merge,
+            _ => return None,
+        };
         let mut raw = arguments.raw().to_vec();
         let merge = match merge {
             ReplyMerge::Random => {

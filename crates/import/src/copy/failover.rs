@@ -1,4 +1,5 @@
 //! Notices a failover of a source that is no cluster. Its address then still answers, but with old or other data.
+//! Also aborts a FAILOVER that waits for the copy.
 
 use std::collections::BTreeSet;
 

@@ -275,9 +275,7 @@ impl<'a> KeyCopier<'a> {
     pub(super) fn unread_warning(&self) -> Option<String> {
         let count = self.unread_count;
         (count > 0).then(|| {
-            format!(
-                "{count} large values are as the source has replicated them: it lacks the memory to send them again"
-            )
+            format!("{count} large values were copied, but not read again to compare: the source lacks the memory")
         })
     }
 

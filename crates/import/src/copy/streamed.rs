@@ -134,8 +134,8 @@ impl Streams {
         self.all.iter().map(|(stream, _)| stream.indexes())
     }
 
-    /// Keeps the masters from closing their streams, unless one waits for them. A stream that has broken is resumed when it
-    /// is read.
+    /// Keeps the masters from closing their streams, except as in [`Self::close_if_awaited`]. A stream that has broken
+    /// is resumed when it is read.
     pub(super) fn tend(&mut self, origin: &mut Origin<'_>) {
         self.close_if_awaited(origin);
         self.all.iter_mut().for_each(|(stream, _)| drop(stream.keep_alive()));
