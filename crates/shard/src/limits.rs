@@ -9,5 +9,6 @@ pub(crate) mod evictor;
 pub(crate) mod frozen_views;
 pub(crate) mod headroom;
 pub(crate) mod memory;
+pub(crate) mod node_memory;
 pub(crate) mod transit;
 pub(crate) mod waiters;

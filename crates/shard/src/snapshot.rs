@@ -44,7 +44,7 @@ use crate::entry::{FIRST_ENTRY_FORMAT, NEWEST_ENTRY_FORMAT, REQUESTS_FORMAT, SEM
 use crate::exactly_once::table::ReplyTable;
 use crate::feed::Feed;
 use crate::import::Import;
-use crate::limits::headroom::NodeMemory;
+use crate::limits::node_memory::NodeMemory;
 use crate::scripts::{Functions, ScriptTable, Scripts};
 use crate::slot_migration::SlotMigrations;
 use crate::state::fence::{Fence, FencedSlots};

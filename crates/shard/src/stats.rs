@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use resp::{Arguments, Reply};
 
 use crate::blocked::CheckPermissions;
-use crate::limits::headroom::NodeMemory;
+use crate::limits::node_memory::NodeMemory;
 
 pub use command_log::CommandLog;
 pub(crate) use command_log::TruncationLimits;

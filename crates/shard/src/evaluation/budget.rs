@@ -163,7 +163,7 @@ mod tests {
 
     use super::*;
     use crate::inbox::Inbox;
-    use crate::limits::headroom::MemorySample;
+    use crate::limits::node_memory::MemorySample;
     use crate::state::fence::Fence;
     use crate::stats::Stats;
 

@@ -1,13 +1,5 @@
 //! The headroom of a shard: how much it may still allocate before the operating system would end one of its voters.
-//!
-//! ```text
-//! |<----------------------------- the limit of the process ----------------------------->|
-//! | indexes, buffers, log cache | data of all shards | headroom | for snapshots | margin |
-//!                               |<---------- capacity --------->|
-//! ```
-//!
-//! Measuring the process takes system calls. So a node measures its *capacity* every second, and whenever its data has
-//! changed by a part of the headroom. In between, the headroom follows the size of the data.
+//! `node_memory.rs` measures one node.
 //!
 //! A follower reports how large its replica may become, and the leader compares that with its own replica. So entries
 //! that the follower has not applied yet count too.
@@ -15,33 +7,21 @@
 //! The leaders of the shards on a node may be on different nodes, and none knows what the others are about to log. So
 //! each admits at once only its *share*: the headroom divided by the number of these shards.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
 
 use keyspace::Settings;
-use parking_lot::Mutex;
-use raft::DynClock;
 
-use crate::limits::frozen_views::{FrozenViews, Spare, ViewGuard};
 use crate::limits::memory::Admission;
+use crate::limits::node_memory::{NodeMemory, UNKNOWN, remainder};
 
-/// The capacity and the headroom if no limit is known.
-const UNKNOWN: u64 = u64::MAX;
-/// The process is measured again when the data and the search indexes have changed by `headroom / DRIFT_SHARE`.
-const DRIFT_SHARE: u64 = 64;
 /// Reservations for search indexes and for conversions are made only up to `headroom / WORST_CASE_SHARE`. They are far
 /// above the real need, and must leave room for other commands.
 const WORST_CASE_SHARE: u64 = 8;
-/// The safety margin has at least `limit / MARGIN_SHARE`.
-const MARGIN_SHARE: u64 = 16;
 /// How much of the safety margin scripts may fill.
 const SCRIPT_MARGIN_BYTES: u64 = 4 << 20;
-/// A smaller change of the data never causes a measurement.
-const DRIFT_BYTES_MIN: u64 = 256 << 10;
 /// The process is measured again before a reservation of this size is refused.
 const LARGE_BYTES: u64 = 1 << 20;
-/// The process is measured again before a buffer takes more than `headroom / BUFFER_SHARE`.
-const BUFFER_SHARE: u64 = 8;
 
 /// How many copies of the shard's metadata a node holds while it saves or loads a snapshot.
 const METADATA_COPIES: u64 = 3;
@@ -54,160 +34,6 @@ const TABLE_BYTES_PER_INTEGER: u64 = 64;
 
 /// The longest field of a module's value, such as the table of a filter.
 const FIELD_BYTES_MAX: u64 = keyspace::STRING_BYTES_MAX as u64;
-
-/// A measurement of the process against its tightest limit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemorySample {
-    /// What sets the limit, as INFO shows it.
-    pub source: &'static str,
-    /// The limit.
-    pub limit_bytes: u64,
-    /// What the process may still allocate. Negative if it uses a part of its safety margin.
-    pub free_bytes: i64,
-}
-
-impl MemorySample {
-    /// What client buffers and search indexes may still allocate. They may use a part of the safety margin, so that a
-    /// full node can reply, and can build the indexes that it had before a restart.
-    pub const fn spare_bytes(&self) -> i64 {
-        self.free_bytes.saturating_add_unsigned(self.limit_bytes / MARGIN_SHARE / 2)
-    }
-}
-
-/// The memory that all shards of a node share.
-pub struct NodeMemory {
-    probe: OnceLock<fn(u64) -> Option<MemorySample>>,
-    /// Held during a measurement, so that an older one cannot replace a newer one.
-    measuring: Mutex<()>,
-    /// The capacity at the last measurement, with the memory for snapshots.
-    measured_capacity_bytes: AtomicU64,
-    snapshot_bytes: AtomicU64,
-    limit_bytes: AtomicU64,
-    data_bytes: AtomicU64,
-    /// `data_bytes` at the last measurement.
-    measured_data_bytes: AtomicU64,
-    /// By how much search indexes have grown since the last measurement.
-    index_growth_bytes: AtomicU64,
-    /// What commands in flight have reserved.
-    reserved_bytes: AtomicU64,
-    /// What the evaluations of all shards hold for their writes, and what their VMs may take.
-    pub(crate) evaluation_bytes: AtomicU64,
-    pub(crate) vm_bytes: AtomicU64,
-    /// The reply buffers that are being allocated, which a measurement may not see yet.
-    allocating_bytes: AtomicU64,
-    /// The claims of `transit.rs`, by direction.
-    pub(super) transit_bytes: [AtomicU64; 5],
-    /// The claims of `waiters.rs`.
-    pub(super) waiter_bytes: AtomicU64,
-    views: Arc<FrozenViews>,
-}
-
-impl Default for NodeMemory {
-    fn default() -> Self {
-        Self {
-            probe: OnceLock::new(),
-            measuring: Mutex::default(),
-            measured_capacity_bytes: AtomicU64::new(UNKNOWN),
-            snapshot_bytes: AtomicU64::new(0),
-            limit_bytes: AtomicU64::new(0),
-            data_bytes: AtomicU64::new(0),
-            measured_data_bytes: AtomicU64::new(0),
-            index_growth_bytes: AtomicU64::new(0),
-            reserved_bytes: AtomicU64::new(0),
-            evaluation_bytes: AtomicU64::new(0),
-            vm_bytes: AtomicU64::new(0),
-            allocating_bytes: AtomicU64::new(0),
-            transit_bytes: Default::default(),
-            waiter_bytes: AtomicU64::new(0),
-            views: Arc::default(),
-        }
-    }
-}
-
-impl NodeMemory {
-    /// Sets the function that measures the process, and calls it. Its argument is the size of all data.
-    pub fn set_probe(&self, probe: fn(u64) -> Option<MemorySample>) {
-        self.probe.get_or_init(|| probe);
-        self.measure();
-    }
-
-    /// Measures the process, and updates the capacity. `None` if the platform cannot tell.
-    pub fn measure(&self) -> Option<MemorySample> {
-        let measuring = self.measuring.try_lock();
-        let data_bytes = self.data_bytes.load(Relaxed);
-        let sample = self.probe.get()?(data_bytes)?;
-        if measuring.is_some() {
-            self.limit_bytes.store(sample.limit_bytes, Relaxed);
-            self.measured_data_bytes.store(data_bytes, Relaxed);
-            self.index_growth_bytes.store(0, Relaxed);
-            self.measured_capacity_bytes.store(data_bytes.saturating_add_signed(sample.free_bytes), Relaxed);
-        }
-        Some(sample)
-    }
-
-    /// What the node may still allocate; `u64::MAX` if that is unknown.
-    #[inline]
-    pub fn free_bytes(&self) -> u64 {
-        remainder(self.capacity_bytes(), self.data_bytes.load(Relaxed))
-    }
-
-    #[inline]
-    pub(super) fn reply_bytes(&self) -> u64 {
-        self.free_bytes().max(self.limit_bytes.load(Relaxed) / MARGIN_SHARE)
-    }
-
-    /// Whether a client's buffers may grow by this much; see [`MemorySample::spare_bytes`].
-    pub fn has_room_for_buffer(&self, bytes: usize) -> bool {
-        let fits = |sample: MemorySample| usize::try_from(sample.spare_bytes()).is_ok_and(|spare| bytes <= spare);
-        bytes as u64 <= self.free_bytes() / BUFFER_SHARE || self.measure().is_none_or(fits)
-    }
-
-    /// Registers a frozen view; see `frozen_views.rs`.
-    pub fn open_view(&self) -> ViewGuard {
-        self.views.open()
-    }
-
-    /// Whether the work on frozen views should stop, because the node has no memory for the copies that they cause.
-    #[inline]
-    pub fn is_short_for_views(&self) -> bool {
-        self.views.is_short()
-    }
-
-    /// Called before each command of apply. Unless `may_wait`, this only records a shortage.
-    #[inline]
-    pub(crate) fn maybe_await_views(&self, clock: &DynClock, may_wait: bool) {
-        if self.views.is_due(clock) {
-            let spare = |sample: MemorySample| Spare { bytes: sample.spare_bytes(), limit_bytes: sample.limit_bytes };
-            self.views.await_room(&|| self.measure().map(spare), clock, may_wait);
-        }
-    }
-
-    /// What all shards keep free for saving and loading their snapshots.
-    pub fn snapshot_bytes(&self) -> u64 {
-        self.snapshot_bytes.load(Relaxed)
-    }
-
-    #[inline]
-    fn capacity_bytes(&self) -> u64 {
-        remainder(self.measured_capacity_bytes.load(Relaxed), self.snapshot_bytes.load(Relaxed))
-    }
-}
-
-impl resp::BufferMemory for NodeMemory {
-    fn try_allocate(&self, bytes: usize, allocate: &mut dyn FnMut() -> bool) -> bool {
-        let all_bytes = self.allocating_bytes.fetch_add(bytes as u64, Relaxed) + bytes as u64;
-        // Replies may use the safety margin, so that clients can drain a full node.
-        let room = |sample: MemorySample| (sample.limit_bytes / MARGIN_SHARE).saturating_add_signed(sample.free_bytes);
-        let is_allocated = self.measure().is_none_or(|sample| all_bytes <= room(sample)) && allocate();
-        self.allocating_bytes.fetch_sub(bytes as u64, Relaxed);
-        is_allocated
-    }
-}
-
-#[inline]
-fn remainder(capacity_bytes: u64, used_bytes: u64) -> u64 {
-    if capacity_bytes == UNKNOWN { UNKNOWN } else { capacity_bytes.saturating_sub(used_bytes) }
-}
 
 /// What the largest packed value adds when it becomes a table.
 fn conversion_bytes(settings: &Settings) -> u64 {
@@ -287,8 +113,7 @@ impl Headroom {
 
     /// What search indexes may still allocate on this node; see [`MemorySample::spare_bytes`].
     pub(crate) fn index_room_bytes(&self) -> usize {
-        let margin_bytes = self.node.limit_bytes.load(Relaxed) / MARGIN_SHARE / 2;
-        usize::try_from(self.local_free_bytes().saturating_add(margin_bytes)).unwrap_or(usize::MAX)
+        usize::try_from(self.node.index_room_bytes()).unwrap_or(usize::MAX)
     }
 
     /// The most memory that the shard's search indexes need for writes of this length.
@@ -336,14 +161,7 @@ impl Headroom {
         }
         let shrink = |capacity_bytes| Some(remainder(capacity_bytes, bytes));
         _ = self.follower_capacity_bytes.fetch_update(Relaxed, Relaxed, shrink);
-        self.measure_after(self.node.index_growth_bytes.fetch_add(bytes, Relaxed).saturating_add(bytes));
-    }
-
-    /// Measures the process if so much has changed since the last time.
-    fn measure_after(&self, drift_bytes: u64) {
-        if drift_bytes > DRIFT_BYTES_MIN.max(self.local_free_bytes() / DRIFT_SHARE) {
-            self.node.measure();
-        }
+        self.node.record_index_growth(bytes);
     }
 
     /// By how much scripts that have begun to write may still grow the data. All scripts together may take a little of
@@ -363,12 +181,12 @@ impl Headroom {
         let free = |capacity: u64, used| remainder(capacity.saturating_add(margin_bytes), used);
         let others_growth = self.others_bytes().saturating_sub(self.others_then_bytes.load(Relaxed));
         let on_followers = free(self.follower_capacity_bytes(), self.data_bytes.load(Relaxed) + others_growth);
-        on_followers.min(free(self.node.capacity_bytes(), self.node.data_bytes.load(Relaxed)))
+        on_followers.min(free(self.node.capacity_bytes(), self.node.data_bytes()))
     }
 
     #[inline]
     fn others_bytes(&self) -> u64 {
-        self.node.data_bytes.load(Relaxed).saturating_sub(self.data_bytes.load(Relaxed))
+        self.node.data_bytes().saturating_sub(self.data_bytes.load(Relaxed))
     }
 
     /// How large the shard's data may become on this node; `u64::MAX` if that is unknown.
@@ -390,13 +208,7 @@ impl Headroom {
 
     /// Records the size of the shard's data after an apply.
     pub(crate) fn record(&self, data_bytes: u64) {
-        // The change wraps around if the data has shrunk.
-        let change = data_bytes.wrapping_sub(self.data_bytes.swap(data_bytes, Relaxed));
-        if change == 0 {
-            return;
-        }
-        let all_bytes = self.node.data_bytes.fetch_add(change, Relaxed).wrapping_add(change);
-        self.measure_after(all_bytes.abs_diff(self.node.measured_data_bytes.load(Relaxed)));
+        self.node.record_data(self.data_bytes.swap(data_bytes, Relaxed), data_bytes);
     }
 
     /// Keeps memory free for the shard's largest value of a module's type. To save or load it, a node holds all its
@@ -405,10 +217,7 @@ impl Headroom {
         self.metadata_bytes.store(metadata_bytes, Relaxed);
         let for_metadata = METADATA_COPIES * metadata_bytes.saturating_sub(METADATA_BYTES_UNCOUNTED);
         let bytes = 2 * value_bytes + value_bytes.min(FIELD_BYTES_MAX) + for_metadata;
-        let change = bytes.wrapping_sub(self.snapshot_bytes.swap(bytes, Relaxed));
-        if change != 0 {
-            self.node.snapshot_bytes.fetch_add(change, Relaxed);
-        }
+        self.node.record_snapshot_reserve(self.snapshot_bytes.swap(bytes, Relaxed), bytes);
     }
 
     /// Reserves memory. [`Admission::Soon`]: it fits only once other commands have released theirs.
@@ -455,6 +264,7 @@ impl Drop for Headroom {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::node_memory::{DRIFT_BYTES_MIN, MemorySample};
 
     /// Two shards of a node on which every measurement finds 1,000 free bytes.
     fn shards() -> [Headroom; 2] {

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::headroom::NodeMemory;
+use super::node_memory::NodeMemory;
 
 /// The replies of one direction may take this fraction of the memory for replies.
 const SHARE: u64 = 6;

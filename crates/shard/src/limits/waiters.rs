@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use resp::Arguments;
 
-use super::headroom::NodeMemory;
+use super::node_memory::NodeMemory;
 
 /// The error for a command that may not wait.
 pub const WAITERS_OOM: &str = "OOM the blocked clients take too much of a node's memory: wait for fewer keys";

@@ -1,7 +1,7 @@
 //! Evaluation and replies on a node with little free memory.
 
 use super::*;
-use crate::limits::headroom::MemorySample;
+use crate::limits::node_memory::MemorySample;
 use crate::shard::reply_limit::REPLY_DROPPED;
 use crate::state_machine::BlockingRead;
 
