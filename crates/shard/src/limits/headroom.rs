@@ -48,6 +48,8 @@ pub struct Headroom {
     data_bytes: AtomicU64,
     /// This shard's part of [`NodeMemory::snapshot_bytes`].
     snapshot_bytes: AtomicU64,
+    /// What this shard's commands in flight have reserved.
+    reserved_bytes: AtomicU64,
     /// On the leader: how large the shard may become on its tightest follower.
     follower_capacity_bytes: AtomicU64,
     /// The data of this node's other shards when the followers reported. They may hold those shards too.
@@ -67,6 +69,7 @@ impl Headroom {
             node,
             data_bytes: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(0),
+            reserved_bytes: AtomicU64::new(0),
             follower_capacity_bytes: AtomicU64::new(UNKNOWN),
             others_then_bytes: AtomicU64::new(0),
             sharer_count: AtomicU64::new(1),
@@ -226,30 +229,43 @@ impl Headroom {
             // The last measurement may include the buffers of an earlier command.
             self.node.measure();
         }
-        match self.share_of(self.voter_free_bytes()) {
-            free if bytes > free => Admission::No,
-            free if self.reserve_within(bytes, free) => Admission::Yes,
+        match self.voter_free_bytes() {
+            free if bytes > self.share_of(free) => Admission::No,
+            free if self.reserve_within(bytes, self.share_of(free), free) => Admission::Yes,
             _ => Admission::Soon,
         }
     }
 
-    /// Reserves memory if all reservations together then take at most half of the share.
+    /// Reserves memory if the shard's reservations then take at most half of its share.
     pub(crate) fn reserve_if_ample(&self, bytes: u64) -> bool {
-        self.reserve_within(bytes, self.share_of(self.voter_free_bytes()) / 2)
+        let free = self.voter_free_bytes();
+        self.reserve_within(bytes, self.share_of(free) / 2, free / 2)
     }
 
     /// Reserves a bound that is far above the usual need, if that is a small part of the headroom.
     pub(crate) fn reserve_for_worst_case(&self, bytes: u64) -> bool {
-        self.reserve_within(bytes, self.voter_free_bytes() / WORST_CASE_SHARE)
+        let free = self.voter_free_bytes();
+        self.reserve_within(bytes, self.share_of(free), free / WORST_CASE_SHARE)
     }
 
-    fn reserve_within(&self, bytes: u64, total_max: u64) -> bool {
-        let add = |reserved: u64| reserved.checked_add(bytes).filter(|total| *total <= total_max);
-        self.node.reserved_bytes.fetch_update(Relaxed, Relaxed, add).is_ok()
+    /// Only a shard's own reservations count against its share, so the commands behind a slow one delay no other shard.
+    fn reserve_within(&self, bytes: u64, shard_bytes_max: u64, node_bytes_max: u64) -> bool {
+        let reserve = |sum: &AtomicU64, max: u64| {
+            sum.fetch_update(Relaxed, Relaxed, |sum| sum.checked_add(bytes).filter(|sum| *sum <= max)).is_ok()
+        };
+        if !reserve(&self.reserved_bytes, shard_bytes_max) {
+            return false;
+        }
+        let fits = reserve(&self.node.reserved_bytes, node_bytes_max);
+        if !fits {
+            self.reserved_bytes.fetch_sub(bytes, Relaxed);
+        }
+        fits
     }
 
     /// Releases reserved bytes.
     pub(crate) fn release(&self, bytes: u64) {
+        self.reserved_bytes.fetch_sub(bytes, Relaxed);
         self.node.reserved_bytes.fetch_sub(bytes, Relaxed);
     }
 }
@@ -344,6 +360,15 @@ mod tests {
         shard.record_sharers(4);
         assert_eq!((shard.free_bytes(), shard.share_bytes()), (1000, 250));
         assert_eq!([251, 200, 100].map(|bytes| shard.ask(bytes)), [Admission::No, Admission::Yes, Admission::Soon]);
+    }
+
+    #[test]
+    fn commands_behind_a_slow_one_leave_other_shards_their_share() {
+        let [stuck, other] = shards();
+        stuck.record_sharers(3);
+        other.record_sharers(3);
+        while stuck.ask(1) == Admission::Yes {}
+        assert_eq!(other.ask(300), Admission::Yes);
     }
 
     #[test]
