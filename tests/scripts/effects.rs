@@ -177,3 +177,10 @@ fn a_script_across_shards_can_be_killed() {
     assert!(caller.reply().expect("a reply").is_error("ERR Script killed"));
     assert_eq!(other.run("EXISTS a b c"), Value::Integer(0));
 }
+
+#[test]
+fn a_reply_with_two_cycles_ends_long_before_the_limit_of_length() {
+    let server = Server::start(&["--client-output-buffer-limit", "normal", "16mb", "0", "0"]);
+    let reply = eval(&mut server.client(), "redis.call('set', 'k', 1) local t = {} t[1] = t t[2] = t return t");
+    assert!(reply.is_error("ERR the reply of the script is too large"), "{reply:?}");
+}

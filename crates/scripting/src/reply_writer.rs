@@ -14,6 +14,9 @@ use resp::{Protocol, Reply};
 
 /// The maximum nesting depth of a reply. Valkey allows about 8000 levels, but no client reads that many.
 const DEPTH_MAX: usize = 256;
+/// In dialect V3, a reply is too large once this many of its tables are too deep. A table with two cycles would
+/// otherwise take seconds to reach the limit of length.
+const TOO_DEEP_MAX: usize = 100_000;
 
 /// The names of the special table fields (`err`, `ok`, `map`, ...), as Lua strings of the VM.
 pub(crate) struct FieldNames {
@@ -38,6 +41,8 @@ pub(crate) struct ReplyWriter<'a> {
     pub(crate) length_max: usize,
     /// Counts a step for each value, so that the script can be halted. Only dialect V3 has it.
     pub(crate) meter: Option<&'a Meter>,
+    /// How many tables were nested too deeply.
+    pub(crate) too_deep_count: usize,
 }
 
 impl FieldNames {
@@ -83,7 +88,13 @@ impl ReplyWriter<'_> {
             Value::Number(number) => self.reply.integer(cast_like_c(*number)),
             Value::Boolean(value) if self.script_protocol == Protocol::Resp3 => self.reply.boolean(*value),
             Value::Boolean(true) => self.reply.integer(1),
-            Value::Table(_) if depth == DEPTH_MAX => self.reply.error("ERR reached lua stack limit"),
+            Value::Table(_) if depth == DEPTH_MAX => {
+                self.too_deep_count += 1;
+                if self.meter.is_some() && self.too_deep_count > TOO_DEEP_MAX {
+                    return Err(mlua::Error::StackError);
+                }
+                self.reply.error("ERR reached lua stack limit");
+            }
             Value::Table(table) => return self.table(table, depth),
             _ => self.reply.null(),
         }

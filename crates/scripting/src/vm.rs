@@ -119,7 +119,8 @@ impl Vm {
                 let length_max = reply.len() + limit_bytes.min(REPLY_BYTES_MAX);
                 let script_protocol = self.state.protocol.get();
                 let meter = is_v3.then_some(meter);
-                ReplyWriter { names: &self.names, reply, script_protocol, length_max, meter }.write(&result);
+                ReplyWriter { names: &self.names, reply, script_protocol, length_max, meter, too_deep_count: 0 }
+                    .write(&result);
             }
             // The bridge's error handler had no memory to run. An error of the script always has a location.
             Ok((false, Value::String(text), None)) if is_limited && self.lacked_memory(&text, memory_bytes_max) => {
