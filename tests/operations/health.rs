@@ -419,6 +419,14 @@ fn a_check_says_which_file_it_has_not_verified() {
 }
 
 #[test]
+fn an_endless_read_only_script_whose_client_has_left_is_a_warning() {
+    let (server, admin) = alone("");
+    server.client().send(b"EVAL_RO \"while true do end\" 0\r\n").expect("the server reads");
+    admin.await_status(0, "`SCRIPT KILL`");
+    assert_eq!(server.client().run("SCRIPT KILL"), Value::ok());
+}
+
+#[test]
 fn held_formats_are_a_warning() {
     let (_server, admin) = alone("--hold-formats 0.3.0");
     admin.says("status", 0, "no check compares");

@@ -14,6 +14,7 @@ use raft::{Clock as _, DiskFault, Group, Member, NodeId};
 use shard::{Replica, ReplicaHost as _};
 
 use crate::service::Service;
+use crate::slow_scripts::RunningScripts;
 pub(super) use sentinels::last_sentinels;
 
 /// A certificate with less time left causes a warning.
@@ -22,7 +23,7 @@ const CERTIFICATE_WARNING_SECONDS: u64 = 7 * 24 * 3600;
 const HEADROOM_BYTES_MIN: u64 = 64 << 10;
 /// A node retries a failed accept(2) several times within this time.
 const ACCEPT_FAILURE_MS: u64 = 3000;
-/// A script across shards is reported after this time, as a shard that makes no progress is.
+/// A script outside of the log is reported after this time, as a shard that makes no progress is.
 const LONG_SCRIPT_NS: u64 = 5_000_000_000;
 /// A pause with less time left is over before an operator could react.
 const LONG_PAUSE: Duration = Duration::from_secs(10);
@@ -134,11 +135,16 @@ fn of_source(node: &Service) -> Option<Problem> {
 
 /// Such a script locks what it reads once a write has conflicted with it. No shard sees a stall, because none runs it.
 fn of_script_across_shards(node: &Service) -> Option<Problem> {
+    let (client, kill) = long_script(node, &node.scripts.across_shards)?;
+    let text = format!("runs a slow script across shards for client {client}, which may hold back writes");
+    Some(problem("stall", text, &format!("wait up to 30 seconds, or send `{kill}` to its proxy port")))
+}
+
+/// The client of a script that has run for long, and the command that ends the script.
+fn long_script(node: &Service, scripts: &RunningScripts) -> Option<(u64, &'static str)> {
     let begun_ns = node.clock.monotonic_ns().checked_sub(LONG_SCRIPT_NS)?;
-    let script = node.scripts.across_shards.begun_by(begun_ns).into_iter().next()?;
-    let text = format!("runs a slow script across shards for client {}, which may hold back writes", script.client);
-    let kind = if script.is_function { "FUNCTION" } else { "SCRIPT" };
-    Some(problem("stall", text, &format!("wait up to 30 seconds, or send `{kind} KILL` to its proxy port")))
+    let script = scripts.begun_by(begun_ns).into_iter().next()?;
+    Some((script.client, if script.is_function { "FUNCTION KILL" } else { "SCRIPT KILL" }))
 }
 
 fn of_tls_files(node: &Service) -> Option<Problem> {
@@ -168,7 +174,8 @@ pub(super) fn why_no_connections(node: &Service) -> Option<&'static str> {
         .then_some("raise its limit of open files; see its log")
 }
 
-/// Warns of a certificate that expires soon, of incomplete or missing checks, and of secrets that a restart would undo.
+/// Warns of a certificate that expires soon, of incomplete or missing checks, of secrets that a restart would undo, and of
+/// a script that may never end.
 pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
     let warning = |directive: &str, text: String, advice: &str| Warning {
         directive: directive.to_owned(),
@@ -198,7 +205,11 @@ pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
         let text = format!("{name} was changed only at run time, so a restart may bring the old value back");
         warning(name, text, "send CONFIG REWRITE, or change it where the node's configuration comes from")
     });
-    expiring.into_iter().chain(unverified).chain(unchecked).chain(unsaved)
+    let runaway = long_script(node, &node.scripts.running).map(|(client, kill)| {
+        let text = format!("a read-only script of client {client} keeps a processor busy");
+        warning("busy-reply-threshold", text, &format!("wait, or send `{kill}` there"))
+    });
+    expiring.into_iter().chain(unverified).chain(unchecked).chain(unsaved).chain(runaway)
 }
 
 /// Whether a replica could not take over now, or would not after a restart.
@@ -330,7 +341,10 @@ fn of_replica(replica: &Arc<Replica>) -> Option<Problem> {
     } else if is_out_of_memory(replica) {
         let (limit, advice) = match replica.shard.memory.is_full() {
             true => ("maxmemory", "delete keys, raise maxmemory, or choose a maxmemory-policy that evicts"),
-            false => ("the memory limit of one of its nodes", "delete keys, or give the nodes more memory"),
+            false => (
+                "the memory limit of one of its nodes",
+                "delete keys, or give the nodes more memory; `CLIENT LIST` shows in tot-mem whether clients hold it",
+            ),
         };
         let full = problem("memory", format!("refuses writes: shard {shard} has reached {limit}"), advice);
         Problem { is_outage: true, allows_restart: true, ..full }
