@@ -382,7 +382,7 @@ fn a_backup_through_a_listener_is_told_the_addresses_of_that_listener() {
 #[test]
 #[ignore = "needs redis-cli"]
 fn following_outlasts_a_store_that_fails_and_a_gap_in_a_log() {
-    let (cluster, s3, tool) = (Nodes::create(3, 0), S3::start(), Tool::new());
+    let (cluster, s3, tool) = (Nodes::create_with(3, 0, &["log-retention-seconds 0"]), S3::start(), Tool::new());
     let with_store = |line: &str| {
         let mut command = tool.command(&format!("{line} --store s3://bucket/cairn"));
         point_at(&mut command, "http", s3.port);

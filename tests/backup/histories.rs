@@ -93,6 +93,17 @@ impl<'a> Follower<'a> {
 }
 
 #[test]
+fn a_snapshot_leaves_no_hole_in_a_continuous_backup() {
+    let (tool, server) = (Tool::new(), Server::start(&[]));
+    let follower = Follower::start(&tool, server.port);
+    for _ in 0..5 {
+        fill(&mut server.client(), &["INCR a", "INCR a", "SAVE"]);
+        follower.catch_up();
+    }
+    assert_eq!(follower.catalog().backups.len(), 1, "{}", follower.1.output());
+}
+
+#[test]
 fn a_continuous_backup_exits_when_its_log_is_replaced() {
     let (tool, server) = (Tool::new(), Server::start(&[]));
     let mut follower = Follower::start(&tool, server.port);

@@ -5,6 +5,7 @@
 
 mod commits;
 mod error;
+mod log_readers;
 pub(crate) mod observer;
 pub(crate) mod progress;
 pub(crate) mod reads;

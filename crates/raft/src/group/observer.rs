@@ -250,12 +250,13 @@ impl Observer {
     }
 
     /// The index up to which the log may be purged. A snapshot must cover the entries, they must no longer be in memory
-    /// (see [`releasable`]), and a leader must not retain them for another member.
+    /// (see [`releasable`]), and a leader must not retain them for another member or a backup.
     fn purgeable(&mut self, status: &Status) -> Option<u64> {
         let applied = (status.applied?.index, self.progress.applied_bytes());
         let bytes_max = self.progress.retention_bytes(self.config.retention_bytes);
         let expired = self.retention.advance(applied, bytes_max, LocalInstant::now());
-        let unneeded = held_by_all(status).map_or(u64::MAX, |held| held.max(expired));
+        let copied = self.progress.log_readers.held_by_all(LocalInstant::now());
+        let unneeded = held_by_all(status).into_iter().chain(copied).min().map_or(u64::MAX, |held| held.max(expired));
         let upto = status.snapshot?.index.min(self.server.log.tail_first().checked_sub(1)?).min(unneeded);
         let purged = status.purged.map(|LogId { index, .. }| index);
         (Some(upto) > purged).then_some(upto)

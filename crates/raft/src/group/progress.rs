@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use crate::bindings::runtime::LocalInstant;
+use crate::group::log_readers::LogReaders;
 use crate::ids::LogId;
 use crate::log_store::SnapshotMeta;
 
@@ -87,6 +88,7 @@ pub(crate) struct Progress {
     long_log_bytes_max: u64,
     /// The most bytes of log that the disk has space for. A longer log triggers a snapshot.
     disk_bytes_max: AtomicU64,
+    pub(crate) log_readers: LogReaders,
 }
 
 impl Progress {
@@ -106,6 +108,7 @@ impl Progress {
             log_bytes_max,
             long_log_bytes_max,
             disk_bytes_max: AtomicU64::new(u64::MAX),
+            log_readers: LogReaders::default(),
         }
     }
 

@@ -4,9 +4,11 @@ use std::io;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use openraft::Instant as _;
 
 use super::Group;
 use crate::bindings::entry::Entry;
+use crate::bindings::runtime::LocalInstant;
 use crate::erased::DynSnapshotReader;
 use crate::ids::LogId;
 use crate::log_store::{Damage, DiskFault, IndexVerdict, LogStore as _, SnapshotReader as _, StoredEntry};
@@ -99,7 +101,8 @@ impl Group {
     }
 
     /// Reads the entries `from..to` of this replica's log, as many as fit into `bytes_max` but at least one. The caller
-    /// must make sure that they are committed. Raft's internal entries are returned empty.
+    /// must make sure that they are committed. Raft's internal entries are returned empty. The log from `from` on is
+    /// then retained for a while, as for a member that lacks it.
     ///
     /// # Errors
     /// `NotFound` if the entries were purged. Any other error means that the log is damaged or cannot be read.
@@ -108,6 +111,7 @@ impl Group {
             Some(entries) => entries.iter().map(Entry::to_stored).collect(),
             None => self.inner.store.read(self.id(), from, to.min(self.inner.log.tail_first()), bytes_max).await?,
         };
+        self.inner.progress.log_readers.record(from, LocalInstant::now());
         Ok(entries.into_iter().map(crate::bindings::entry::without_membership).collect())
     }
 }
