@@ -88,7 +88,10 @@ impl Peak {
     }
 
     /// Sums the peaks of all shards.
-    pub(crate) fn sum(backup: &Backup, store: Option<&Store>) -> Result<Self, Error> {
+    ///
+    /// # Errors
+    /// If a file cannot be read.
+    pub fn sum(backup: &Backup, store: Option<&Store>) -> Result<Self, Error> {
         backup.manifest.shards.iter().try_fold(Self::default(), |sum, shard| {
             let Self { keys, is_uncertain } = Self::read(backup, shard, store)?;
             Ok(Self { keys: sum.keys.saturating_add(keys), is_uncertain: sum.is_uncertain || is_uncertain })

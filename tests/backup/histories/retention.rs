@@ -97,3 +97,24 @@ fn a_backup_with_a_missing_or_short_file_does_not_replace_an_intact_one() {
         tool.does(&restore(1), &["backup: 2 in database 0"]);
     }
 }
+
+#[test]
+fn a_restore_after_a_flush_names_the_backup_with_the_keys() {
+    let (tool, server) = (Tool::new(), Server::start(&[]));
+    for line in ["MSET a 1 b 1", "FLUSHALL"] {
+        fill(&mut server.client(), &[line]);
+        tool.does(&format!("backup backups --from {}", address(server.port)), &[]);
+    }
+    tool.does("restore backups --files out", &["the newest state has 0 keys", "has had up to 2"]);
+}
+
+#[test]
+fn a_new_backup_names_an_earlier_one_that_it_cannot_read() {
+    let (tool, server) = (Tool::new(), Server::start(&[]));
+    let line = format!("backup backups --from {}", address(server.port));
+    fill(&mut server.client(), &["SET a 1"]);
+    tool.does(&line, &[]);
+    let earlier = Catalog::open(&tool.0.join("backups")).expect("it is the test's").backups.remove(0);
+    fs::remove_file(earlier.path.join(&earlier.manifest.shards[0].id).join("log")).expect("it is the test's");
+    tool.does(&line, &[&format!("WARNING: the backup {} cannot be read", earlier.name())]);
+}

@@ -13,12 +13,16 @@ use super::short_id;
 
 /// A new backup compares its logs with those of this many earlier ones.
 const CLONE_CHECKS_MAX: usize = 4;
+/// A restore warns if one of this many backups has had more than `DELETION_FACTOR` times the restored keys.
+const PEAK_CHECKS_MAX: usize = 32;
+const DELETION_FACTOR: u64 = 10;
 /// The search for a time outside of all gaps ends after this many.
 const OVERLAPPING_GAPS_MAX: usize = 64;
 
 /// Reads the logs that were written, and lists their forks in the manifest. A rollback counts if an earlier backup in
-/// the same directory proves it. Also marks the earlier backups that are of a clone.
-pub(super) fn record_forks(writer: &mut Writer, manifest: &mut Manifest) -> Result<(), backup::Error> {
+/// the same directory proves it. Also marks the earlier backups that are of a clone. Returns warnings.
+pub(super) fn record_forks(writer: &mut Writer, manifest: &mut Manifest) -> Result<Vec<String>, backup::Error> {
+    let mut warnings = Vec::new();
     let catalog = Catalog::open(writer.folder().parent().expect("a backup lies in a directory"))?;
     for shard in &mut manifest.shards {
         let log = writer.log(&format!("{}/log", shard.id))?;
@@ -30,13 +34,17 @@ pub(super) fn record_forks(writer: &mut Writer, manifest: &mut Manifest) -> Resu
         let forks = changes.iter().filter(|change| change.is_fork || is_rollback(change)).map(|change| change.fork);
         shard.forks = forks.collect();
         for earlier in catalog.live().into_iter().rev().take(CLONE_CHECKS_MAX) {
-            let marker = backup::clone_file(writer.log(&format!("{}/log", shard.id))?, shard, earlier);
-            if let Some(name) = marker.ok().flatten().filter(|name| !writer.has(name)) {
-                writer.create(&name)?;
+            match backup::clone_file(writer.log(&format!("{}/log", shard.id))?, shard, earlier) {
+                Ok(Some(name)) if !writer.has(&name) => writer.create(&name)?,
+                Ok(_) => (),
+                Err(why) => warnings.push(format!(
+                    "WARNING: the backup {} cannot be read, so it is unknown whether this one continues it: {why}",
+                    earlier.name()
+                )),
             }
         }
     }
-    Ok(())
+    Ok(warnings)
 }
 
 /// The backups among which a restore has chosen.
@@ -204,7 +212,22 @@ impl Histories<'_> {
                 warnings.push(format!("WARNING: {doubt}; {before} restores the data from before"));
             }
         }
+        if warnings.is_empty() {
+            warnings.extend(self.warn_of_deletion(rebuilt.key_counts().values().sum()));
+        }
         Ok(warnings)
+    }
+
+    /// Warns if nearly all keys were deleted within one history, as by FLUSHALL.
+    fn warn_of_deletion(&self, keys_now: u64) -> Option<String> {
+        self.catalog.live().into_iter().rev().take(PEAK_CHECKS_MAX).find_map(|backup| {
+            let keys = Peak::sum(backup, self.store).ok().filter(|peak| peak.keys > DELETION_FACTOR * keys_now)?.keys;
+            Some(format!(
+                "WARNING: the newest state has {keys_now} keys, and the backup {} has had up to {keys}. --at restores \
+                 an earlier time; `cairn-admin backups` lists the times",
+                backup.name()
+            ))
+        })
     }
 
     /// Refuses the newest backup if its servers had been replaced by a recovery or a promotion, and have returned.

@@ -301,7 +301,8 @@ impl OpenBackup {
         self.record_listing(listed)?;
         self.manifest.reaches_ms = reaches_ms.max(self.manifest.reaches_ms);
         if !self.is_committed() {
-            record_forks(&mut self.writer, &mut self.manifest).map_err(failed)?;
+            let warnings = record_forks(&mut self.writer, &mut self.manifest).map_err(failed)?;
+            warnings.iter().for_each(|warning| source.terminal.print_status(warning));
             record_removed_shards(&mut self.writer, &self.manifest).map_err(failed)?;
             if source.discarded_ms > self.manifest.earliest_ms() {
                 self.writer.create(&backup::joined_file(source.discarded_ms)).map_err(failed)?;
