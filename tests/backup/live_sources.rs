@@ -250,3 +250,16 @@ fn a_value_that_would_exceed_the_maxmemory_of_the_source_is_not_dumped() {
     tool.fails(&line, &["would exceed its maxmemory"]);
     assert!(!client.run("INFO commandstats").text().contains("cmdstat_dump"));
 }
+
+#[test]
+#[ignore = "needs Valkey"]
+fn a_mirror_with_swapped_addresses_deletes_nothing() {
+    let (tool, cairn, valkey) = (Tool::new(), Server::start(&[]), Valkey::start(&[]));
+    fill(&mut cairn.client(), &["SET trial 1"]);
+    fill(&mut valkey.client(), &["SET order 1"]);
+    let line = format!("import redis://127.0.0.1:{} --into 127.0.0.1:{} --mirror", cairn.port, valkey.port);
+    tool.fails(&line, &["is no Cairn server"]);
+    assert_eq!(valkey.client().run("KEYS *").elements(), [Value::bulk("order")]);
+    tool.does(&format!("{line} --force"), &[]);
+    assert_eq!(valkey.client().run("KEYS *").elements(), [Value::bulk("trial")]);
+}

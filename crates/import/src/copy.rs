@@ -60,6 +60,8 @@ pub struct CopyOptions {
     pub replaces: bool,
     /// Whether keys that only the target has are deleted.
     pub deletes_others: bool,
+    /// Whether keys are also deleted in a target that is no Cairn server.
+    pub is_forced: bool,
     /// Whether the copy continues until Ctrl-C, even when nothing changes.
     pub follows: bool,
     /// Whether keys that Cairn cannot load are left out and listed.
@@ -122,6 +124,9 @@ impl LiveCopy<'_> {
         let mut preflight = checks::preflight(&mut self.origin, &mut self.keys, self.options.is_dry_run)?;
         if self.options.deletes_others && self.keys.total == 0 {
             checks::refuse_to_empty(&mut self.keys.writer.target)?;
+        }
+        if self.options.deletes_others && !self.options.is_forced {
+            checks::refuse_foreign_target(&mut self.keys.writer.target)?;
         }
         if self.options.is_dry_run {
             if self.options.deletes_others {

@@ -32,7 +32,8 @@ impl Arguments {
     pub(super) fn unused_flag(&self) -> Option<&'static str> {
         use Change::{Backup, Drain, Grow, Import, Log, Move, Rebalance, Recover, Remove, Replace};
         let change = if let Task::Change(change) = &self.task { Some(change) } else { None };
-        let takes_risks = matches!(change, Some(Drain { .. } | Remove { .. } | Recover(_) | Log(LogCommand::Skip(_))));
+        let takes_risks = matches!(change, Some(Drain { .. } | Remove { .. } | Recover(_) | Log(LogCommand::Skip(_))))
+            || matches!(change, Some(Import(import)) if import.mirror);
         let is_operation = match change {
             Some(Drain { .. } | Remove { .. } | Replace { .. } | Move { .. } | Rebalance | Grow(_)) => true,
             Some(Backup(backup)) => backup.directory.is_none(),
@@ -76,7 +77,7 @@ pub(super) struct Options {
     /// Check and describe a change, and change nothing
     #[arg(long, global = true)]
     pub(super) dry_run: bool,
-    /// Drain, remove, recover or skip even if that is risky
+    /// Drain, remove, recover, skip or mirror even if that is risky
     #[arg(long, global = true)]
     pub(super) force: bool,
     /// Return once an operation has begun

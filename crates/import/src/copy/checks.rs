@@ -126,6 +126,19 @@ pub(super) fn refuse_to_empty(target: &mut Target<'_>) -> Result<(), String> {
     ))
 }
 
+/// Fails if the target is a Redis or Valkey with keys. The operator has then probably swapped the two addresses.
+pub(super) fn refuse_foreign_target(target: &mut Target<'_>) -> Result<(), String> {
+    let Some(info) = target.info()?.filter(|info| info.field("cairn_version").is_none()) else { return Ok(()) };
+    if info.databases()?.is_empty() && target.key_count(0)? == 0 {
+        return Ok(());
+    }
+    Err(format!(
+        "the target {} is no Cairn server, and --mirror would overwrite or delete its keys. Check the order of the \
+         addresses; if it is right, add --force",
+        target.endpoint.address
+    ))
+}
+
 /// Deletes the keys of the target that the source does not have.
 pub(super) fn delete_others(keys: &mut KeyCopier<'_>, tick: &mut dyn FnMut()) -> Result<(), String> {
     Origin::open(keys.writer.target.endpoint)?.scan(&mut |_, _, database, page| {

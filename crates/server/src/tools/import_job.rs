@@ -71,6 +71,7 @@ pub(crate) fn import(
     source: Source,
     target: &Endpoint,
     users: UserCopy,
+    is_forced: bool,
     terminal: &Terminal,
 ) -> anyhow::Result<Vec<String>> {
     let ImportArguments { follow: follows, mirror, skip_unsupported: skips_unsupported, .. } = *arguments;
@@ -105,6 +106,7 @@ pub(crate) fn import(
             let options = CopyOptions {
                 replaces: existing == ExistingKeyPolicy::Replace || mirror,
                 deletes_others: mirror,
+                is_forced,
                 follows,
                 skips_unsupported,
                 users,

@@ -71,7 +71,7 @@ fn run(job: Job, JobContext { cairn, is_forced, .. }: JobContext, terminal: &Ter
                 _ => UserCopy::Required,
             };
             let source = import_job::Source::of(&arguments)?;
-            import_job::import(&arguments, source, &cairn(connector::COPY_TIMEOUT)?, users, terminal)
+            import_job::import(&arguments, source, &cairn(connector::COPY_TIMEOUT)?, users, is_forced, terminal)
         }
         Job::Module(command) => module_job::run(command, || cairn(connector::COPY_TIMEOUT), terminal.is_dry_run),
         Job::Recover(arguments) => {

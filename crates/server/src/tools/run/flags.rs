@@ -44,7 +44,7 @@ pub(crate) fn run_import_flags(import: Import) -> anyhow::Result<Vec<String>> {
     };
     let target = cairn(to, &settings, COPY_TIMEOUT)?;
     // `cairn-server` has no `--skip-users`, so the import must still work if the login may not read the users.
-    import_job::import(&arguments, source, &target, UserCopy::IfPossible, &Terminal::start(false)?)
+    import_job::import(&arguments, source, &target, UserCopy::IfPossible, false, &Terminal::start(false)?)
 }
 
 /// Runs `--backup`, `--verify`, `--restore` or `--recover`. Returns the lines of the result.
