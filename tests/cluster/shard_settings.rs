@@ -63,3 +63,23 @@ fn a_stored_value_stays_until_a_command_or_a_file_changes_it() {
     restart(&mut nodes);
     wait_for("a warning", || nodes.list[at].process().output().contains("keeps maxmemory 4000000").then_some(()));
 }
+
+#[test]
+fn an_edit_of_the_file_does_not_undo_a_command_just_after_the_start() {
+    let mut nodes = Nodes::launch_with(1, &["maxmemory 10000000"]);
+    let server = &mut nodes.list[0];
+    let (file, record) = (server.directory().join(FILE), server.directory().join("data/configured-settings"));
+    let await_record = |value: u32| {
+        wait_for("the record", || std::fs::read_to_string(&record).ok()?.contains(&value.to_string()).then_some(()));
+    };
+    await_record(10_000_000);
+    for value in 10_000_001..10_000_006 {
+        server.kill();
+        let text = std::fs::read_to_string(&file).expect("it is the test's");
+        std::fs::write(&file, text.replace(&(value - 1).to_string(), &value.to_string())).expect("it is the test's");
+        server.restart();
+        wait_for("the command", || (server.client().run("CONFIG SET maxmemory 5") == Value::ok()).then_some(()));
+        await_record(value);
+        assert_eq!(server.client().run("CONFIG GET maxmemory").elements()[1].text(), "5");
+    }
+}

@@ -95,6 +95,8 @@ struct Shared {
     watchers: Mutex<Vec<Watcher>>,
     guards: Mutex<Vec<Guard>>,
     users: UserList,
+    /// See [`Config::shard_edits`].
+    shard_edits: Mutex<Vec<(&'static str, String)>>,
     /// On a proxy-only node: the values of a member, for CONFIG GET.
     member_settings: Mutex<Vec<(String, String)>>,
 }
@@ -167,6 +169,7 @@ impl Config {
                 watchers,
                 guards,
                 users,
+                shard_edits: Mutex::default(),
                 member_settings,
             }),
         }

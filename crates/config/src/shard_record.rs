@@ -39,21 +39,28 @@ impl Config {
         &self.shared.initial.shard
     }
 
-    /// The configured directives that are edits.
+    /// The edits that the shard does not have yet.
     pub fn shard_edits(&self) -> Vec<Pair> {
-        let Some(recorded) = self.read_shard_record() else { return Vec::new() };
+        self.shared.shard_edits.lock().clone()
+    }
+
+    /// Compares the configuration with the record. Call it before the node has clients.
+    pub fn find_shard_edits(&self) {
+        let Some(recorded) = self.read_shard_record().filter(|_| self.current().cluster_enabled) else { return };
         // Leaving out `appendfsync` changes nothing.
         let is_meant = |pair: &Pair| pair.0 != "appendfsync" || self.sets_durability();
-        self.configured_for_shard()
+        *self.shared.shard_edits.lock() = self
+            .configured_for_shard()
             .to_pairs()
             .into_iter()
             .filter(|pair| is_meant(pair) && !recorded.contains(&line_of(pair)))
-            .collect()
+            .collect();
     }
 
     /// Records the settings of this start. Call it once the shard has the edits.
     pub fn record_shard_settings(&self) {
         self.write_shard_record(&lines_of(self.configured_for_shard()));
+        self.shared.shard_edits.lock().clear();
     }
 
     /// Records the settings that CONFIG REWRITE has written, if the node keeps a record.

@@ -162,11 +162,11 @@ impl Node {
         self.frontend.share_user_edits().await
     }
 
-    /// Changes directives of the node's shard. Returns true once the node's replica has applied them and has caught up.
-    /// Without `pairs`, this only waits for the replica.
-    pub async fn set_shard_settings(&self, pairs: &[(&'static str, String)]) -> bool {
-        let home = self.control.home();
-        self.control.set_by_leader(&home, pairs).await.is_ok() && self.control.await_current_settings(&home).await
+    /// Gives the node's shard the edits in the node's configuration. Returns true once the node's replica has applied
+    /// them and has caught up.
+    pub async fn share_setting_edits(&self) -> bool {
+        self.control.share_setting_edits().await.is_ok()
+            && self.control.await_current_settings(&self.control.home()).await
     }
 
     /// Whether clients have to log in before they may do anything.

@@ -13,16 +13,12 @@ pub(crate) async fn share_edits(node: &Node, config: &Config) {
     if !config.current().cluster_enabled {
         return;
     }
-    let edits = config.shard_edits();
-    if edits.is_empty() {
+    if config.shard_edits().is_empty() {
         // Write the record before the wait below, which lasts as long as the shard has no majority.
         config.record_shard_settings();
     }
-    while !node.set_shard_settings(&edits).await {
+    while !node.share_setting_edits().await {
         tokio::time::sleep(RETRY_AFTER).await;
-    }
-    if !edits.is_empty() {
-        config.record_shard_settings();
     }
     let defaults = ShardSettings::default().to_pairs();
     for (pair, (_, stored)) in config.configured_for_shard().to_pairs().iter().zip(config.current().shard.to_pairs()) {

@@ -218,6 +218,7 @@ async fn start_node(
     let opened = platform::open(&settings.dir, store_options)?;
     let left_at = sole_voter::at_start(&settings, &opened).await?;
     saved_users::load(config, &opened).await;
+    config.find_shard_edits();
     let discarded_ms = discarded_data::read(&settings.dir)?;
     let (node, store) = platform::start(config, member_index, None, opened, tls, audit.trail())?;
     // Hold back clients until it is known whether there are RDB or AOF files to load.

@@ -28,6 +28,26 @@ impl ControlPlane {
         if pairs.is_empty() {
             return Ok(());
         }
+        // Otherwise the edits might come second, and undo this change.
+        self.share_setting_edits().await?;
+        self.propose_by_leader(replica, pairs).await
+    }
+
+    /// Gives the node's shard the directives that were edited in the node's configuration, unless it has them already.
+    ///
+    /// # Errors
+    /// As [`Self::set_by_leader`].
+    pub async fn share_setting_edits(&self) -> Result<(), NotDone> {
+        let _sharing = self.propagation.sharing_edits.lock().await;
+        let edits = self.config.shard_edits();
+        if !edits.is_empty() {
+            self.propose_by_leader(&self.home(), &edits).await?;
+            self.config.record_shard_settings();
+        }
+        Ok(())
+    }
+
+    async fn propose_by_leader(&self, replica: &Replica, pairs: &[(&'static str, String)]) -> Result<(), NotDone> {
         // Catch up BEFORE comparing the values: a lagging replica has stale values.
         if !self.await_current_settings(replica).await {
             return Err(NotDone::NoMajority);

@@ -21,6 +21,8 @@ pub(crate) struct PropagationState {
     pub(crate) feed_restarts: FeedRestarts,
     pub(crate) shared_settings: SharedSettings,
     pub(crate) applied_settings: AppliedSettings,
+    /// Held while the edits in the node's configuration are given to its shard.
+    pub(super) sharing_edits: tokio::sync::Mutex<()>,
 }
 
 /// The version of the last change of ACL users that this node made, and the nodes that may still have older users.

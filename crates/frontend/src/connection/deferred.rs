@@ -42,7 +42,11 @@ impl Connection {
                 };
                 self.session.merge_replies(&transaction, &replies, &mut self.exchange).await;
             }
-            Deferred::Config(plan) if plan.shard().is_empty() || !self.session.replica.leads() => {
+            Deferred::Config(plan)
+                if plan.shard().is_empty()
+                    || !self.session.replica.leads()
+                    || !self.io.node.config.shard_edits().is_empty() =>
+            {
                 config_set_by_leader(&self.io.node, &self.session.replica, &plan, &mut self.exchange.reply).await;
             }
             Deferred::Config(plan) => {

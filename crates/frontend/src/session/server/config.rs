@@ -109,7 +109,7 @@ fn pairs_of(arguments: Arguments<'_>) -> Result<Vec<Pair<'_>>, &'static str> {
 /// Whether it is certain that the plan changes no setting of the shard. Only a leader with a lease knows the newest
 /// values.
 fn leaves_shard_as_it_is(node: &Service, replica: &Replica, plan: &Plan) -> bool {
-    let is_current = || replica.leads() && node.control.holds_lease(replica);
+    let is_current = || replica.leads() && node.control.holds_lease(replica) && node.config.shard_edits().is_empty();
     plan.named_of_shard().is_empty() || is_current() && node.control.has_settings(replica, plan.named_of_shard())
 }
 
