@@ -14,7 +14,7 @@ use crate::link::Link;
 const SILENT_MS: u64 = 10_000;
 
 /// One stray for each master that has any.
-pub(crate) async fn find(connect: Connect, masters: &[Master]) -> BTreeMap<String, Member> {
+pub(crate) async fn find(connect: Connect, connect_plain: Connect, masters: &[Master]) -> BTreeMap<String, Member> {
     let mut strays = BTreeMap::new();
     for master in masters {
         // A Sentinel that has lost its file returns with another id.
@@ -22,7 +22,13 @@ pub(crate) async fn find(connect: Connect, masters: &[Master]) -> BTreeMap<Strin
         let address = |other: &PeerSentinel| Member { host: other.at.host.clone(), port: other.at.port };
         let heard: Vec<Member> = master.sentinels.iter().filter(|other| is_heard(other)).map(address).collect();
         for at in master.sentinels.iter().map(address).filter(|at| !heard.contains(at)) {
-            if names_a_master(connect, &at, &master.name).await {
+            let link = match Link::connect(connect, at.to_string()).await {
+                Err(_) => Link::connect(connect_plain, at.to_string()).await,
+                connected => connected,
+            };
+            if let Ok(link) = link
+                && names_a_master(link, &master.name).await
+            {
                 strays.insert(master.name.clone(), at);
                 break;
             }
@@ -32,8 +38,7 @@ pub(crate) async fn find(connect: Connect, masters: &[Master]) -> BTreeMap<Strin
 }
 
 /// Whether the Sentinel gives clients an address for this name. One that wants a login is assumed to do so.
-async fn names_a_master(connect: Connect, at: &Member, name: &str) -> bool {
-    let Ok(mut link) = Link::connect(connect, at.to_string()).await else { return false };
+async fn names_a_master(mut link: Link, name: &str) -> bool {
     match link.call(&[b"SENTINEL", b"GET-MASTER-ADDR-BY-NAME", name.as_bytes()]).await {
         Ok(reply) => matches!(reply, Value::Array(_)),
         Err(why) => why.starts_with("NOAUTH"),

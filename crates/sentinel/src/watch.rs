@@ -79,6 +79,8 @@ pub struct Watch<C: Clock> {
     resolve: Resolve,
     stop: Box<dyn Fn()>,
     connect: Connect,
+    /// Reaches a Sentinel that has no `tls-port`.
+    connect_plain: Connect,
 }
 
 impl<C: Clock> Watch<C> {
@@ -88,6 +90,7 @@ impl<C: Clock> Watch<C> {
         port: u16,
         clock: C,
         connect: Connect,
+        connect_plain: Connect,
         resolve: Resolve,
         stop: Box<dyn Fn()>,
     ) -> Rc<Self> {
@@ -107,6 +110,7 @@ impl<C: Clock> Watch<C> {
             resolve,
             stop,
             connect,
+            connect_plain,
         })
     }
 
@@ -165,7 +169,7 @@ impl<C: Clock> Watch<C> {
         loop {
             tokio::time::sleep(Duration::from_millis(HELLO_EVERY_MS)).await;
             let masters = self.observations.borrow().watched(self.now_ms()).masters;
-            self.strays.replace(strays::find(self.connect, &masters).await);
+            self.strays.replace(strays::find(self.connect, self.connect_plain, &masters).await);
         }
     }
 

@@ -3,6 +3,7 @@
 use super::Authority;
 use crate::harness::server::{CAIRN, FILE, free_port};
 use crate::harness::{Directory, Server, wait_for};
+use crate::operations::admin_cli::Admin;
 use crate::sentinel::promotion::await_reply;
 
 /// Starts a process with these ports and these further lines in its file.
@@ -42,4 +43,18 @@ fn the_only_port_of_a_server_with_a_replica_cannot_change() {
     await_reply(replica.port, "INFO replication", "master_link_status:up");
     let change = redis::cmd("CONFIG").arg("SET").arg("tls-port").arg(free_port()).exec(&mut authority.redis_rs(port));
     assert!(change.unwrap_err().to_string().contains("the other nodes know this one by it"));
+}
+
+#[test]
+#[ignore = "needs OpenSSL"]
+fn a_stray_sentinel_without_a_tls_port_is_reported() {
+    let (authority, port) = (Authority::new(), free_port());
+    let master = launch(&authority, [free_port(), port], &format!("admin-port {}", free_port()), &[]);
+    let monitor = format!("sentinel monitor shop 127.0.0.1 {port} 1");
+    let [first, second] = [(); 2].map(|()| launch(&authority, [free_port(), 0], &monitor, &["--sentinel"]));
+    wait_for("the other Sentinel", || first.client().run("SENTINEL SENTINELS shop").elements().pop());
+    for line in ["SENTINEL REMOVE shop".to_owned(), format!("SENTINEL MONITOR shop 127.0.0.1 {} 1", free_port())] {
+        assert!(!second.client().run(&line).is_error(""), "{line}");
+    }
+    Admin::of([&master]).await_status(5, &format!("is not watched by the Sentinel 127.0.0.1:{}", second.port));
 }

@@ -56,7 +56,10 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         found.push(Problem { is_outage: leads, allows_restart: true, ..full });
     }
     found.extend(of_script_across_shards(node));
-    found.extend(sentinels::problems(node));
+    // The hello messages of Sentinels wait for a disk that hangs.
+    if disk_fault(node) != Some(DiskFault::Stalled) {
+        found.extend(sentinels::problems(node));
+    }
     found.extend(of_tls_files(node));
     if !node.config.current().aclfile.is_empty() && node.config.read_users().is_err() {
         let text = "could not start again, because its aclfile does not load".to_owned();

@@ -121,10 +121,19 @@ impl node::Stream for Stream {
 
 /// Connects to the client port of another server, with TLS if outgoing connections are encrypted.
 pub(crate) fn connect(address: String) -> Opening {
+    open(address, tls::encrypts_outgoing())
+}
+
+/// Connects without TLS in any case. Send no secret over it.
+pub(crate) fn connect_plain(address: String) -> Opening {
+    open(address, false)
+}
+
+fn open(address: String, uses_tls: bool) -> Opening {
     Box::pin(async move {
         let tcp = rpc::connect_from(crate::net::source_address::current(), &address).await?;
         tcp.set_nodelay(true)?;
-        let stream = match tls::encrypts_outgoing() {
+        let stream = match uses_tls {
             true => Stream::Tls(tls::connect(&address, tcp).await?),
             false => Stream::Tcp(tcp),
         };

@@ -147,6 +147,7 @@ async fn watch(
         announced,
         SystemClock,
         stream::connect,
+        stream::connect_plain,
         resolve,
         Box::new(move || asks_to_stop.notify_one()),
     );
