@@ -104,6 +104,37 @@ fn a_server_that_returns_empty_without_its_initial_members_is_superseded() {
 }
 
 #[test]
+fn a_superseded_server_stays_so_after_a_restart_until_an_operator_decides() {
+    let _room = Room::take(2);
+    for joins in [false, true] {
+        let mut first = start(USERS, &[]);
+        let mut second = start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]);
+        for count in [1, 2] {
+            assert_eq!(await_increment(first.port), count);
+            await_value(second.port, &count.to_string());
+        }
+        wipe(&mut first);
+        first.relaunch();
+        await_reply(first.port, "GET key", "MASTERDOWN");
+        wait_for("its log", || first.process().output().contains("serves nothing any more").then_some(()));
+        second.kill();
+        first.kill();
+        first.relaunch();
+        let reply = wait_for("the start", || ask(first.port, "INCR key").filter(|reply| !reply.is_error("LOADING")));
+        assert!(reply.is_error("MASTERDOWN"), "{reply:?}");
+
+        let master = start(USERS, &[]);
+        let source = if joins { format!("127.0.0.1 {}", master.port) } else { "NO ONE".to_owned() };
+        await_reply(first.port, &format!("REPLICAOF {source}"), "OK");
+        let count = await_increment(if joins { master.port } else { first.port }).to_string();
+        await_value(first.port, &count);
+        first.kill();
+        first.relaunch();
+        await_value(first.port, &count);
+    }
+}
+
+#[test]
 fn a_server_that_starts_empty_holds_writes_while_its_replicas_may_still_find_it() {
     let started = std::time::Instant::now();
     let server = Server::start(&["--masterauth", "shared"]);

@@ -8,9 +8,11 @@
 //! u16 count | identities, each with a u64 version          replicas of shards, the oldest first
 //! u8 vote only | host | u8 count, each address | u8 1 and group u128, or u8 0          peering
 //! u16 count | each: shard u128, version u64, two texts of slots                        logged slots
+//! u8 1, group u128, address; or u8 0                                                   superseded
 //! ```
 //!
-//! Only version 4 has the last line, and a flag before its optional peering line. It is written only during a recovery.
+//! Only version 4 has the last two lines, and a flag before its optional peering line. It is written only during a
+//! recovery, and on a superseded server.
 //! Version 2 lacks the peering line of this layout, and is still written for a node without peering. Version 1 had a
 //! single identity, and is read as the manifest of a node outside of a cluster.
 
@@ -22,7 +24,7 @@ use crate::peer::messages::{Identity, MARK, Reader, Writer};
 const VERSION: u8 = 2;
 /// The manifest version that includes the `peering` field.
 const WITH_PEERING: u8 = 3;
-/// The manifest version that includes the `logged_slots` field.
+/// The manifest version that includes the fields `logged_slots` and `superseded`.
 const WITH_LOGGED_SLOTS: u8 = 4;
 /// The most replicas in a manifest. A node holds few; a higher count means damage.
 const REPLICAS_MAX: usize = 1024;
@@ -41,6 +43,9 @@ pub(crate) struct ReplicaManifest {
     /// The slots of the surviving replicas, from a recovery of the metadata group on this node until the topology
     /// records that recovery.
     pub(crate) logged_slots: Vec<LoggedSlots>,
+    /// A group that this server has bootstrapped at the address of another shard's member, and the client address of
+    /// the server that has stopped it.
+    pub(crate) superseded: Option<(GroupId, String)>,
 }
 
 /// The stored state of a node that found its peers without `initial-members`.
@@ -95,7 +100,7 @@ impl ReplicaManifest {
     /// Encodes the manifest.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let version = match self.peering {
-            _ if !self.logged_slots.is_empty() => WITH_LOGGED_SLOTS,
+            _ if !self.logged_slots.is_empty() || self.superseded.is_some() => WITH_LOGGED_SLOTS,
             Some(_) => WITH_PEERING,
             None => VERSION,
         };
@@ -127,6 +132,11 @@ impl ReplicaManifest {
         if version == WITH_LOGGED_SLOTS {
             out.u16(u16::try_from(self.logged_slots.len()).expect("a cluster has fewer replicas"));
             self.logged_slots.iter().for_each(|logged| write_logged_slots(&mut out, logged));
+            out.u8(u8::from(self.superseded.is_some()));
+        }
+        if let Some((group, address)) = &self.superseded {
+            out.group(*group);
+            out.text(address);
         }
         out.into_bytes()
     }
@@ -165,7 +175,9 @@ impl ReplicaManifest {
         let has_peering = version == WITH_PEERING || version == WITH_LOGGED_SLOTS && read.flag()?;
         let peering = if has_peering { Some(read_peering(&mut read)?) } else { None };
         let logged_slots = if version == WITH_LOGGED_SLOTS { read.list(read_logged_slots)? } else { Vec::new() };
-        read.is_at_end().then_some(Self { meta, joining, shards, peering, logged_slots })
+        let is_superseded = version == WITH_LOGGED_SLOTS && read.flag()?;
+        let superseded = if is_superseded { Some((read.group()?, read.text()?)) } else { None };
+        read.is_at_end().then_some(Self { meta, joining, shards, peering, logged_slots, superseded })
     }
 }
 
@@ -207,6 +219,7 @@ mod tests {
             shards: vec![identity(2).into(), identity(3).into()],
             peering: None,
             logged_slots: Vec::new(),
+            superseded: None,
         };
         let join_addresses = vec!["10.0.0.1:16379".to_owned()];
         let peering =

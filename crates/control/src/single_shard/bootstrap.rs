@@ -91,6 +91,7 @@ pub(crate) async fn open_group(
         }
         identity = replace_if_superseded(node, &log_store, &transport, identity, listed.as_ref()).await?;
     }
+    second_master::restore_superseded(node, identity.group);
     // Set the group id BEFORE the log is opened, so that the shard settings that are read from the log also set the
     // log's durability.
     let _ = node.single_shard.group.set(identity.group);

@@ -50,6 +50,7 @@ impl ControlPlane {
     /// Serves data again. No other server can supersede this one until its next start.
     pub fn ignore_other_master(&self) {
         self.single_shard.conflicts.ignore();
+        store_superseded(self, None);
     }
 
     /// Tells the server at a member's address that this server has the shard's data, if it leads another group. Returns
@@ -80,6 +81,27 @@ async fn notify(node: &ControlPlane, peer: &PeerAddress, member: Option<&Member>
     has_answered
 }
 
+/// Keeps a server superseded that was so before its restart, unless it has joined another group since.
+pub(super) fn restore_superseded(node: &ControlPlane, own: GroupId) {
+    match node.local.manifest().superseded {
+        Some((group, address)) if group == own => {
+            tracing::error!(
+                "{address} has superseded this server, which serves nothing. `cairn-admin status` says what to do"
+            );
+            node.single_shard.conflicts.supersede(Rival::master(&address));
+        }
+        _ => store_superseded(node, None),
+    }
+}
+
+fn store_superseded(node: &ControlPlane, superseded: Option<(GroupId, String)>) {
+    if node.local.manifest().superseded != superseded
+        && let Err(why) = node.local.change_manifest(|manifest| manifest.superseded = superseded)
+    {
+        tracing::error!("the next start cannot tell whether this server is superseded: {why}");
+    }
+}
+
 fn own_address(node: &ControlPlane, group: &Group) -> String {
     node.client_address(&node.peering_member(group.me().replica).unwrap_or_else(|| group.me().clone()))
 }
@@ -99,6 +121,7 @@ pub(crate) fn answer(node: &ControlPlane, group: GroupId, sender: String, leads:
     let is_new = node.single_shard.bootstrapped_ns.get().is_some_and(|at_ns| now_ns - at_ns < NEW_FOR_NS);
     let is_chosen = !node.other_nodes().is_empty() || sole_voter::is_alone(node) || own.id().shares_origin(group);
     if !is_chosen && (leads || is_new) && conflicts.supersede(rival.clone()) {
+        store_superseded(node, Some((own.id(), rival.address.clone())));
         tracing::error!(
             "{rival}, and this server has other data: it serves nothing any more. `cairn-admin status` says what to do"
         );
