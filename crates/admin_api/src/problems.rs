@@ -249,8 +249,13 @@ fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
     }
     let process = node.process.as_ref()?;
     if process.is_disk_full {
-        let problem = warning("disk", format!("the disk of {address} is full"), "free space there, or delete keys");
-        Some(Problem { is_outage: node.role == "master", ..problem })
+        let advice = match &*node.role {
+            "voter" => "free space there, or stop that Sentinel, so that another one takes over the vote",
+            _ => "free space there, or delete keys",
+        };
+        let problem = warning("disk", format!("the disk of {address} is full"), advice);
+        let has_shard = cluster.mode != "cluster" || cluster.shards.iter().any(|shard| shard.id == node.shard);
+        Some(Problem { is_outage: node.role == "master" && has_shard, ..problem })
     } else if process.has_too_few_replicas {
         let text = format!("{address} refuses writes: it has fewer good replicas than min-replicas-to-write");
         Some(outage("member", text, "start the missing replicas, or lower min-replicas-to-write"))
