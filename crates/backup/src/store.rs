@@ -12,13 +12,15 @@
 
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, OpenOptions};
-use std::io;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use object_store::path::Path as Key;
+use sha2::{Digest as _, Sha256};
 
 use crate::catalog::{MANIFEST, begun_of};
+use crate::manifest::hex;
 use crate::objects::Objects;
 use crate::{Backup, Catalog, Error, FileChecksum, Manifest, RetentionPolicy};
 
@@ -33,6 +35,24 @@ pub struct Store {
     encoded_prefix: Option<Key>,
     /// How many bytes of each file were already uploaded. An uploaded manifest is listed with the value 0.
     sent_bytes: BTreeMap<Key, u64>,
+    /// The part of each local file that was found intact.
+    verified: BTreeMap<Key, VerifiedPrefix>,
+}
+
+/// The start of a growing file, so that each byte is hashed once.
+#[derive(Default)]
+struct VerifiedPrefix {
+    length_bytes: u64,
+    digest: Sha256,
+}
+
+impl VerifiedPrefix {
+    /// Reads on up to the length in `sum`. `None` if the checksum differs.
+    fn extend(mut self, mut file: &File, sum: &FileChecksum) -> io::Result<Option<Self>> {
+        file.seek(SeekFrom::Start(self.length_bytes))?;
+        self.length_bytes += io::copy(&mut file.take(sum.length_bytes - self.length_bytes), &mut self.digest)?;
+        Ok((hex(&self.digest.clone().finalize()) == sum.sha256).then_some(self))
+    }
 }
 
 impl Store {
@@ -59,13 +79,13 @@ impl Store {
         let prefix =
             Key::parse(parts.join("/")).map_err(|_| wrong("its prefix has '.', '..' or a control character"))?;
         let encoded_prefix = Some(Key::from(Key::from(written).as_ref())).filter(|encoded| *encoded != prefix);
-        Ok(Self { objects, prefix, encoded_prefix, sent_bytes: BTreeMap::new() })
+        Ok(Self { objects, prefix, encoded_prefix, sent_bytes: BTreeMap::new(), verified: BTreeMap::new() })
     }
 
     /// Uploads the bytes of a backup that the store does not have yet. The call can be repeated after an error.
     ///
     /// # Errors
-    /// If a file cannot be read, or the upload fails.
+    /// If a file is damaged or cannot be read, or the upload fails.
     pub fn upload(&mut self, folder: &Path, manifest: &Manifest) -> Result<(), Error> {
         let (manifest_key, folder_key) = (key(&self.prefix, folder, MANIFEST), key(&self.prefix, folder, ""));
         if self.sent_bytes.contains_key(&manifest_key) && self.objects.get(&manifest_key)?.is_none() {
@@ -78,6 +98,13 @@ impl Store {
             let mut offset = self.sent_bytes.get(&key).copied().unwrap_or(0);
             if offset > sum.length_bytes {
                 return Err(Error::damaged(&path, format!("it is shorter than the {offset} bytes that the store has")));
+            }
+            if offset < sum.length_bytes {
+                // Damaged bytes would spoil what the store has of this backup already.
+                let known = self.verified.remove(&key).filter(|known| known.length_bytes <= offset);
+                let verified = known.unwrap_or_default().extend(&file, sum).map_err(Error::io(&path))?;
+                self.verified
+                    .insert(key.clone(), verified.ok_or_else(|| Error::damaged(&path, "its checksum does not match"))?);
             }
             while offset < sum.length_bytes {
                 let length = PIECE_BYTES.min(sum.length_bytes - offset);

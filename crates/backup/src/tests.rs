@@ -113,7 +113,10 @@ fn a_store_has_backups_as_they_grow_and_drops_old_ones() {
     write(&here.0, 2000, true);
     for backup in Catalog::open(&here.0).unwrap().backups {
         let mut shorter = backup.manifest.clone();
-        shorter.files.iter_mut().for_each(|file| file.length_bytes = 3);
+        for file in &mut shorter.files {
+            let start = &fs::read(backup.path.join(&file.path)).unwrap()[..3];
+            (file.length_bytes, file.sha256) = (3, manifest::hex(&<sha2::Sha256 as sha2::Digest>::digest(start)));
+        }
         store.upload(&backup.path, &shorter).unwrap();
         store.upload(&backup.path, &backup.manifest).unwrap();
     }
@@ -391,4 +394,23 @@ fn a_large_backup_without_counts_does_not_displace_a_later_one() {
     let catalog = Catalog::open(&directory.0).unwrap();
     let protected = losses::before_losses(&catalog, None).into_iter().map(|backup| backup.manifest.begun_ms);
     assert_eq!(protected.collect::<std::collections::BTreeSet<_>>(), [1000, 3000].into());
+}
+
+#[test]
+fn damage_to_a_growing_file_is_neither_committed_nor_uploaded() {
+    let [local, remote] = [(); 2].map(|()| Directory::new());
+    fs::create_dir(&remote.0).unwrap();
+    let mut store = Store::open(&format!("file://{}", remote.0.display())).unwrap();
+    let mut writer = Writer::begin(&local.0, 1000).unwrap();
+    let mut manifest = Manifest::default();
+    let folder = writer.folder().to_owned();
+    writer.create("log").unwrap();
+    let mut grow = |manifest: &mut Manifest| writer.append("log", b"ab").and_then(|()| writer.save(manifest));
+    grow(&mut manifest).unwrap();
+    store.upload(&folder, &manifest).unwrap();
+    grow(&mut manifest).unwrap();
+    fs::write(folder.join("log"), b"abaX").unwrap();
+    assert!(store.upload(&folder, &manifest).is_err());
+    fs::write(folder.join("log"), b"a").unwrap();
+    assert!(grow(&mut manifest).is_err());
 }

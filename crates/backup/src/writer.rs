@@ -93,8 +93,9 @@ impl Writer {
         let path = self.folder.join(name);
         let folder = path.parent().expect("it lies in the backup");
         DirBuilder::new().mode(0o700).recursive(true).create(folder).map_err(Error::io(folder))?;
-        let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path);
-        let file = file.map_err(Error::io(&path))?;
+        // Without `append`, a write would fill a file that another program has truncated with zeros, up to its old length.
+        let file = OpenOptions::new().append(true).create(true).mode(0o600).open(&path);
+        let file = file.and_then(|file| file.set_len(0).map(|()| file)).map_err(Error::io(&path))?;
         sync_folder(folder)?;
         let growing = OpenFile { path, file, length_bytes: 0, digest: Sha256::new(), unsynced_bytes: 0 };
         self.files.insert(name.to_owned(), growing);
