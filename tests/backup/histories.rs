@@ -104,6 +104,22 @@ fn a_snapshot_leaves_no_hole_in_a_continuous_backup() {
 }
 
 #[test]
+fn a_time_before_the_first_backup_of_a_replacement_gets_a_warning() {
+    let (tool, old) = (Tool::new(), Server::start(&[]));
+    let backup = |server: &Server| tool.does(&format!("backup backups --from {}", address(server.port)), &[]);
+    fill(&mut old.client(), &["SET a 1"]);
+    backup(&old);
+    let new = Server::start(&[]);
+    fill(&mut new.client(), &["SET probe 1"]);
+    for has_doubt in [true, false] {
+        let at = moment();
+        backup(&new);
+        let said = tool.does(&format!("restore backups --files out --dry-run --at {at}"), &[]);
+        assert_eq!(said.contains("If clients still used the old one"), has_doubt, "{said}");
+    }
+}
+
+#[test]
 fn a_continuous_backup_exits_when_its_log_is_replaced() {
     let (tool, server) = (Tool::new(), Server::start(&[]));
     let mut follower = Follower::start(&tool, server.port);

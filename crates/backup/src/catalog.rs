@@ -137,6 +137,13 @@ impl Catalog {
         })
     }
 
+    /// The last backup of the server or cluster that the one of `found` has replaced, if no backup shows that this had
+    /// happened by this time.
+    pub fn predecessor(&self, found: &Backup, time_ms: u64) -> Option<&Backup> {
+        let last = self.live().into_iter().rfind(|other| other.manifest.begun_ms <= time_ms)?;
+        (last.manifest.reaches_ms < time_ms && !last.manifest.shares_shard(&found.manifest)).then_some(last)
+    }
+
     fn newest(&self) -> Result<&Backup, Error> {
         let found = self.backups.iter().max_by_key(|backup| backup.manifest.reaches_ms);
         let found = found.ok_or_else(|| Error::Missing(self.describe(None)))?;

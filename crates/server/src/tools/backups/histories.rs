@@ -70,7 +70,18 @@ impl Histories<'_> {
                 rival.name()
             )
         };
-        let mut warnings = Vec::from_iter(self.catalog.earlier_rival(self.selection.newest, to_ms).map(of_rival));
+        let of_predecessor = |old: &Backup| {
+            format!(
+                "WARNING: this is the state of the server or cluster that has replaced the one in --backup {}. If clients \
+                 still used the old one at that time, their writes since {} are MISSING",
+                old.name(),
+                format_timestamp(old.manifest.reaches_ms)
+            )
+        };
+        let newest = self.selection.newest;
+        let of_other = self.catalog.earlier_rival(newest, to_ms).map(of_rival);
+        let mut warnings =
+            Vec::from_iter(of_other.or_else(|| self.catalog.predecessor(newest, to_ms).map(of_predecessor)));
         warnings.extend(self.check_joined(to_ms)?);
         let gaps = self.gaps(to_ms)?;
         if let Some(gap) = gaps.first().filter(|_| !self.allows_partial) {
@@ -293,7 +304,10 @@ impl Histories<'_> {
             let is_wanted = |copy: &&ShardCopy| slots.is_none_or(|slots| slots.overlaps(&copy.slot_set()));
             let lost = copies.iter().find(|copy| copy.id == shard.id && !copy.is_related_to(shard)).filter(is_wanted);
             losses.extend(lost.and_then(|copy| {
-                let event = format!("shard {} with the slots {} restarted EMPTY", short_id(&copy.id), copy.slots);
+                let moved =
+                    if shard.slots == copy.slots { String::new() } else { format!(", and later {},", shard.slots) };
+                let event =
+                    format!("shard {} with the slots {}{moved} restarted EMPTY", short_id(&copy.id), copy.slots);
                 let loss = Loss::emptied(event, count(copy), now.keys.values().sum())?;
                 Some(Loss { must_ask: loss.must_ask || slots.is_some(), ..loss })
             }));
