@@ -67,6 +67,7 @@ mod error;
 mod feed;
 mod growth;
 mod growth_rules;
+mod key_patterns;
 mod key_scope;
 mod loaded;
 mod node;
@@ -101,6 +102,7 @@ pub use growth::{
     TooMuchWork, allocation_estimate, grows_slightly, growth, logged_growth, may_be_slow, may_convert, pops_several,
     scans_value, stores_optionally,
 };
+pub use key_patterns::sorts_by_keys_elsewhere;
 pub use key_scope::{routing_keys, sort_patterns, uses_all_keys, uses_unnamed_keys};
 pub use keyspace::Context;
 pub use loaded::manifest::{ModuleManifest, StoredModule};

@@ -123,7 +123,7 @@ impl Connection {
     pub(crate) fn new(io: Rc<Io>, (route, mailbox): (Route, Rc<Mailbox>), session: Session) -> Self {
         let settings = io.node.config.current();
         let replica = Rc::new(Arc::clone(&session.replica));
-        let exchange = Exchange::new(io.node.new_reply(resp::Protocol::Resp2));
+        let exchange = Exchange::new(io.node.stats.memory.new_reply(resp::Protocol::Resp2));
         Self {
             io,
             route,

@@ -5,17 +5,13 @@ use std::ops::Range;
 
 use adapters::DOWN;
 use resp::ReplyEnds;
-use shard::{DEMOTED, FUNCTIONS_CHANGED, NOREPLICAS, UNCERTAIN};
+use shard::{DEMOTED, FUNCTIONS_CHANGED, MASTERDOWN, NOREPLICAS, UNCERTAIN};
 
 /// The reply to a command that needs data which the node is still loading.
 pub(crate) const LOADING: &str = "LOADING Redis is loading the dataset in memory";
 
-/// For the audit log: the result of the commands that remain when a client is closed.
-pub(crate) const NOT_SENT: &str = "ERR an earlier reply exceeds the limits of the client";
-
-/// The reply to a read that this replica may not answer: the replica was the leader, and cannot confirm that its data
-/// is current.
-pub(crate) const MASTERDOWN: &str = "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.";
+/// The reply to a command while a script has been running for too long.
+pub(crate) const BUSY: &str = "BUSY Valkey is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";
 
 /// Why a server serves no data after `rival` has superseded it. The text has no error code.
 pub(crate) fn superseded(rival: &control::Rival) -> String {
@@ -79,11 +75,6 @@ pub(crate) fn first_unavailable(replies: &[u8], results: &[Range<usize>]) -> Opt
         start = end;
     }
     None
-}
-
-/// Builds the EXECABORT error for a transaction that is discarded because of `error`.
-pub(crate) fn exec_abort(error: &[u8]) -> Vec<u8> {
-    [b"EXECABORT Transaction discarded because of: ", error.strip_prefix(b"ERR ").unwrap_or(error)].concat()
 }
 
 #[cfg(test)]

@@ -13,6 +13,10 @@ use config::{Config, is_secret};
 use control::{ControlPlane, Subscribers, TopologyObserver};
 use platform::tasks::Spawner;
 use platform::{Certificates, Connect, CreateFile, NodeThread, ReadFile, Socket, Threads};
+use proxy::ProxyNode;
+use proxy::backend::Backend;
+use proxy::host::BackendClient;
+use proxy::message::Run;
 use raft::Clock;
 use resp::ErrorLine;
 use shard::{Inbox, Module, ReplicaHost, Stats, StatsHooks};
@@ -34,10 +38,7 @@ use crate::peers::Responder;
 use crate::persistence::progress::Loading;
 use crate::persistence::save_status::SaveState;
 use crate::persistence::state::PersistenceState;
-use crate::proxy::backend::Backend;
-use crate::proxy::message::Run;
-use crate::proxy::request_ids::RequestIds;
-use crate::proxy::transaction_state::TransactionState;
+use crate::proxy_host::NodeClients;
 use crate::pubsub::SubscriberIndex;
 use crate::queries::NodeQueries;
 use crate::replication::state::ReplicationState;
@@ -175,7 +176,7 @@ fn connect_backend(service: &Arc<Service>, io: &Arc<[mpsc::Sender<Accepted>]>) {
             service.clients.remove(client.id);
             return None;
         }
-        Some((ours, client))
+        Some((ours, client as Arc<dyn BackendClient>))
     });
     service.backend.connect(&service.control, open);
 }
@@ -205,11 +206,14 @@ impl Frontend {
         }
         let saving = SaveState::new(create_file, Spawner::new(threads, NodeThread::Save));
         let persistence = PersistenceState::new(&config.current(), saving);
+        let scripts = NodeScripts::new(Spawner::new(threads, NodeThread::Script), read_file);
+        let host = Box::new(NodeClients { notifier: Arc::clone(&notifier), acl_log: Arc::clone(&acl_log) });
+        let proxy = ProxyNode::new(&control, Arc::clone(&stats), host, inboxes.len(), Arc::clone(&scripts.large));
         let service = Arc::new(Service {
             auth: AuthState::new(&config, acl_log, audit),
             replication: ReplicationState::new(Spawner::new(threads, |_| NodeThread::Load)),
             persistence,
-            scripts: NodeScripts::new(Spawner::new(threads, NodeThread::Script), read_file),
+            scripts,
             queries: NodeQueries::new(Spawner::new(threads, NodeThread::Query)),
             process: Process {
                 run_id,
@@ -223,8 +227,7 @@ impl Frontend {
             history: parking_lot::Mutex::default(),
             pause: Pause::default(),
             clock: control.clock().clone(),
-            request_ids: RequestIds::new(&control),
-            transactions: TransactionState::default(),
+            proxy: Arc::new(proxy),
             control,
             config,
             stats,

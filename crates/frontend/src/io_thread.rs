@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use platform::{Socket, tasks};
+use proxy::transaction::recovery::recover_transactions;
 use shard::Delivery;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -12,7 +13,6 @@ use crate::client::mailbox::Mailboxes;
 use crate::client::registry::Client;
 use crate::connection::{Connection, Io};
 use crate::peers;
-use crate::proxy::transaction::recovery::recover_transactions;
 use crate::pubsub::{PubSub, Subscriptions};
 use crate::replication::{second_master, step_down};
 use crate::service::Service;
@@ -76,11 +76,11 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
         tasks::spawn(async move {
             tokio::join!(
                 node.backend.close_idle_connections(),
-                node.request_ids.release_idle_sessions(),
+                node.proxy.request_ids.release_idle_sessions(),
                 node.queries.cursors.expire_regularly(&node.clock),
                 node.evict_clients_for_writes(),
                 second_master::watch(&node),
-                recover_transactions(&node)
+                recover_transactions(&node.proxy)
             );
         })
     });

@@ -12,7 +12,7 @@
 //! | `client` | holds the registry of clients, their memory limit, mailboxes, CLIENT PAUSE and MONITOR |
 //! | `auth` | limits unauthenticated connections and failed logins, and writes ACL LOG and the audit log |
 //! | `routing` | holds the routing table of a cluster, and redirects clients |
-//! | `proxy` | forwards the commands of `proxy-port` clients to the leaders of their shards |
+//! | `proxy_host` | gives the crate `proxy` what it needs of clients |
 //! | `pubsub` | tracks subscribers, and delivers messages to them |
 //! | `tracking` | tracks keys for client-side caching |
 //! | `invalidations` | queues the invalidation messages for one client |
@@ -20,7 +20,6 @@
 //! | `peers` | exchanges subscriber counts and changes of keys with other nodes, for proxy clients |
 //! | `demand` | runs such an exchange only while clients need it |
 //! | `scripts` | holds the node's state for scripts and functions |
-//! | `slow_scripts` | lists the slow scripts that are running |
 //! | `replication` | implements roles, WAIT, FAILOVER and REPLICAOF, and serves Sentinel clients and feed consumers |
 //! | `persistence` | loads and saves the files of Redis |
 //! | `info` | builds INFO and the metrics |
@@ -48,7 +47,7 @@ mod not_done;
 mod notifier;
 mod peers;
 mod persistence;
-mod proxy;
+mod proxy_host;
 mod pubsub;
 mod queries;
 mod query_attempt;
@@ -58,7 +57,6 @@ mod scripts;
 mod service;
 mod session;
 mod shutdown;
-mod slow_scripts;
 mod tracking;
 mod wake_queue;
 

@@ -3,8 +3,6 @@
 
 pub(crate) mod cross_slot;
 pub(crate) mod fan_out;
-pub(crate) mod key_counts;
-pub(crate) mod merge;
 pub(crate) mod node_facts;
 pub(crate) mod router;
 pub(crate) mod table;

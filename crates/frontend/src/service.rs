@@ -9,6 +9,8 @@ use config::{Config, Plan};
 use control::ControlPlane;
 use parking_lot::Mutex;
 use platform::DynClock;
+use proxy::ProxyNode;
+use proxy::backend::Backend;
 use raft::Clock as _;
 use shard::{Inbox, Replica, Stats};
 
@@ -19,9 +21,6 @@ use crate::info::memory::Usage;
 use crate::info::process::Process;
 use crate::notifier::Notifier;
 use crate::persistence::state::PersistenceState;
-use crate::proxy::backend::Backend;
-use crate::proxy::request_ids::RequestIds;
-use crate::proxy::transaction_state::TransactionState;
 use crate::queries::NodeQueries;
 use crate::replication::state::ReplicationState;
 use crate::routing::table::RoutingTable;
@@ -44,9 +43,8 @@ pub(crate) struct Service {
     pub(crate) routing_table: Arc<RoutingTable>,
     /// The proxy's backend. It runs the commands of proxy clients, including this node's own.
     pub(crate) backend: Arc<Backend>,
-    /// The ids of the requests that this node's proxy sends.
-    pub(crate) request_ids: RequestIds,
-    pub(crate) transactions: TransactionState,
+    /// Forwards the commands of proxy clients.
+    pub(crate) proxy: Arc<ProxyNode>,
     /// Notifies subscribers, tracking clients and monitors of changes.
     pub(crate) notifier: Arc<Notifier>,
     pub(crate) auth: AuthState,
@@ -140,11 +138,6 @@ impl Service {
     /// Measures the memory usage of the process and of its data.
     pub(crate) fn memory_usage(&self) -> Usage {
         self.process.memory_usage(&self.control)
-    }
-
-    /// Creates an encoder for replies that may be large. It shares the node's free memory with those of other threads.
-    pub(crate) fn new_reply(&self, protocol: resp::Protocol) -> resp::Reply {
-        resp::Reply::with_memory(protocol, Arc::<shard::NodeMemory>::clone(&self.stats.memory))
     }
 
     /// Whether the data of the home replica is completely loaded.

@@ -51,9 +51,9 @@ use std::sync::Arc;
 use shard::{Replica, Tally};
 
 use crate::client::registry::{ChangeSource, Client};
+pub(crate) use crate::error_reply::BUSY;
 use crate::pubsub::Subscriptions;
 use crate::service::Service;
-pub(crate) use crate::slow_scripts::BUSY;
 
 use auth::login::Login;
 pub(crate) use auth::users::share_user_edits;

@@ -100,7 +100,7 @@ pub use replica::host::ReplicaHost;
 pub use replica::probe::Probe;
 pub use scripting::{Halt, Libraries, Library, RestorePolicy, Suspension};
 pub use scripts::call_log::{CallLog, LoggedCall};
-pub use scripts::running::RunningScript;
+pub use scripts::running::{ListedScript, RunningScript, RunningScripts};
 pub use scripts::suspended::{ProxiedCall, ScriptFailure, ScriptRequest, ScriptResult, SuspendedScript};
 pub use scripts::{
     Caller, CallerRules, DeniedCallback, FUNCTIONS_CHANGED, Functions, NO_SCRIPT, ReadCall, ReadCallback, ReadOutcome,
@@ -111,7 +111,8 @@ pub use sealer::seal_batches;
 pub use search::{Catalog, IndexStats};
 pub use shard::key_waiters::PlaceInLine;
 pub use shard::refusals::{
-    DIFFERS, MISCONF, NO_SWAPDB, NODE_OOM, NOREPLICAS, OOM, READONLY, TOO_LARGE, UNCERTAIN, WriteRefusal,
+    DIFFERS, MASTERDOWN, MISCONF, NO_SWAPDB, NODE_OOM, NOREPLICAS, OOM, READONLY, TOO_LARGE, UNCERTAIN, WriteRefusal,
+    exec_abort,
 };
 pub use shard::reply_limit::{REPLY_BYTES_MIN, REPLY_DROPPED};
 pub use shard::{

@@ -11,10 +11,9 @@ use admin_api::{Problem, Warning, short_id};
 use control::{Rival, RivalRole};
 use platform::TLS_FILES_STATUS;
 use raft::{Clock as _, DiskFault, Group, Member, NodeId};
-use shard::{Replica, ReplicaHost as _};
+use shard::{Replica, ReplicaHost as _, RunningScripts};
 
 use crate::service::Service;
-use crate::slow_scripts::RunningScripts;
 pub(super) use sentinels::last_sentinels;
 
 /// A certificate with less time left causes a warning.
@@ -138,7 +137,7 @@ fn of_source(node: &Service) -> Option<Problem> {
 
 /// Such a script locks what it reads once a write has conflicted with it. No shard sees a stall, because none runs it.
 fn of_script_across_shards(node: &Service) -> Option<Problem> {
-    let (client, kill) = long_script(node, &node.scripts.across_shards)?;
+    let (client, kill) = long_script(node, &node.proxy.scripts)?;
     let text = format!("runs a slow script across shards for client {client}, which may hold back writes");
     Some(problem("stall", text, &format!("wait up to 30 seconds, or send `{kill}` to its proxy port")))
 }

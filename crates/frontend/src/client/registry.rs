@@ -2,7 +2,6 @@
 //!
 //! A connection owns its session. The registry has only a summary, which the connection updates after each socket read.
 
-mod backend_context;
 mod limit;
 mod usage;
 
@@ -14,12 +13,11 @@ use std::sync::{Arc, OnceLock};
 
 use adapters::Transport;
 use parking_lot::Mutex;
+use proxy::context::{BackendContext, ClientContext};
 use shard::{Route, Shard, UnblockReason};
 use tokio::sync::watch;
 
 use crate::invalidations::Invalidations;
-
-pub(crate) use backend_context::{BackendContext, ClientContext, RequestContext};
 use limit::ClientMemoryLimit;
 pub(crate) use limit::limit_bytes;
 use usage::{RecentPeak, Traffic};
@@ -84,7 +82,7 @@ pub(crate) struct Client {
     /// Set to kill the client. The connection closes the next time it checks this flag.
     pub(crate) killed: AtomicBool,
     /// The client has published on this node since [`Self::flush_messages`].
-    has_published: AtomicBool,
+    pub(crate) has_published: AtomicBool,
     /// The memory held for the client, in bytes. Only [`ClientMemoryLimit`] changes this.
     pub(crate) held_bytes: AtomicU64,
     /// What the client held when it was evicted.
@@ -414,17 +412,6 @@ impl Client {
     /// Records that a message of the client may be on its way to other nodes.
     pub(crate) fn record_publish(&self) {
         self.has_published.store(true, Ordering::Relaxed);
-    }
-
-    pub(crate) fn has_published(&self) -> bool {
-        self.has_published.load(Ordering::Relaxed)
-    }
-
-    /// Waits until the other nodes have the client's messages, so that its next message may leave from any node.
-    pub(crate) async fn flush_messages(&self, broadcast: &control::Broadcast) {
-        if self.has_published.swap(false, Ordering::Relaxed) {
-            Box::pin(broadcast.outboxes.flush()).await;
-        }
     }
 
     /// Whether the client's connection has to close.

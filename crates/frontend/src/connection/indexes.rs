@@ -3,15 +3,15 @@
 
 use commands::Spec;
 use control::ShardMap;
+use proxy::merge::Merge;
+use proxy::plan::{self, Plan};
+use proxy::queue::Effect;
 use resp::{ArgumentRanges, Arguments, Value, parse_stored};
 use shard::{Catalog, FUNCTIONS_CHANGED};
 
 use super::Connection;
 use super::functions::{ProposalOutcome, TRIES_MAX};
 use crate::functions::current_functions;
-use crate::proxy::plan::{self, Plan};
-use crate::proxy::queue::Effect;
-use crate::routing::merge::Merge;
 
 /// FT.DROPINDEX DD lists this many documents at a time, and deletes this many with one command.
 const LISTED_KEYS: usize = 200_000;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use platform::DynStream;
 use platform::tasks::{self, LocalFuture};
+use proxy::transaction::step::{AttemptId, RunReply, RunStep, Step, UNSUPPORTED, WATCH_FAILED};
 use resp::{ArgumentRanges, Reply};
 use shard::{
     Admission, Claim, ClaimState, Data, KeyRefusal, KeySet, LOCKED, LogStep, MISCONF, Marker, MemoryReservation,
@@ -19,7 +20,6 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use super::{Connection, SHARD_TIMEOUT};
-use crate::proxy::transaction::step::{AttemptId, RunReply, RunStep, Step, UNSUPPORTED, WATCH_FAILED};
 use crate::replication::good_replicas::GoodReplicas;
 use crate::service::Service;
 use crate::session::too_few_replicas;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use commands::Spec;
 use platform::DynStream;
+use proxy::forward::Forwarder;
 use resp::Reply;
 use tokio::sync::watch;
 
 use super::Connection;
 use super::blocked::ShownAsBlocked;
 use crate::client::registry::WaitsOn;
-use crate::proxy::forward::Forwarder;
 
 impl Connection {
     /// Forwards the queued commands to the leaders of their shards, and appends the replies.

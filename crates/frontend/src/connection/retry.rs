@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft::Clock;
+use shard::MASTERDOWN;
 
 use super::{Connection, SHARD_TIMEOUT};
-use crate::error_reply::{LOADING, MASTERDOWN};
+use crate::error_reply::LOADING;
 use crate::session::{BUSY, Barrier, is_busy_for_long};
 
 /// The pause before a leader retries a read barrier that has failed, perhaps because of a leader transfer.

@@ -1,9 +1,8 @@
 //! Commands that a cluster refuses with Redis's errors, because they may access other slots or databases than their
 //! key's.
 
-use commands::{DatabaseUse, Flags, Spec};
+use commands::{DatabaseUse, Spec, sorts_by_keys_elsewhere};
 use resp::Arguments;
-use slot::Slot;
 
 /// Why a cluster with this number of databases refuses a command, whatever its slot is; `None` if it does not.
 pub(crate) fn in_cluster(spec: &Spec, arguments: Arguments<'_>, databases: u32) -> Option<&'static str> {
@@ -24,38 +23,6 @@ fn copies_to_another_database(arguments: Arguments<'_>) -> bool {
     words
         .windows(2)
         .any(|pair| pair[0].eq_ignore_ascii_case(b"DB") && number(pair[1]).is_some_and(|number| number != 0))
-}
-
-/// Returns an error if a BY or GET pattern of SORT can form keys outside the slot of the sorted key.
-pub(crate) fn sorts_by_keys_elsewhere(spec: &Spec, arguments: Arguments<'_>) -> Option<&'static str> {
-    if !spec.flags.contains(Flags::KEY_PATTERNS) {
-        return None;
-    }
-    let key = Slot::of_key(arguments.get(1)?);
-    let words: Vec<&[u8]> = arguments.iter().skip(2).collect();
-    words.windows(2).find_map(|pair| {
-        let (by, get) = (pair[0].eq_ignore_ascii_case(b"BY"), pair[0].eq_ignore_ascii_case(b"GET"));
-        let makes_keys = pair[1].contains(&b'*') && slot_of_pattern(pair[1]) != Some(key);
-        match (makes_keys, by, get) {
-            (true, true, _) => Some(
-                "ERR BY option of SORT denied in cluster mode when keys formed by the pattern may be in different slots.",
-            ),
-            (true, _, true) => Some(
-                "ERR GET option of SORT denied in cluster mode when keys formed by the pattern may be in different slots.",
-            ),
-            _ => None,
-        }
-    })
-}
-
-/// Returns the slot of all keys that a SORT pattern can form, if the pattern's hash tag determines it.
-fn slot_of_pattern(pattern: &[u8]) -> Option<Slot> {
-    let open = pattern.iter().position(|&byte| byte == b'{')?;
-    let length = pattern[open + 1..].iter().position(|&byte| byte == b'}')?;
-    let tag = &pattern[open + 1..open + 1 + length];
-    // A star before the tag or inside it could change the tag.
-    let is_fixed = !tag.is_empty() && !pattern[..open + 1 + length].contains(&b'*');
-    is_fixed.then(|| Slot::of_key(pattern))
 }
 
 #[cfg(test)]

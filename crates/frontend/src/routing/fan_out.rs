@@ -13,11 +13,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use commands::{AcrossShards, Args, Handler, ReplyMerge, Spec};
 use keyspace::{Random, scan_from, scan_slot};
+use proxy::merge::Merge;
 use resp::{Arguments, Reply};
 use shard::{Replica, Shortage, Staged};
 use slot::Slot;
-
-use super::merge::Merge;
 
 /// The error for a command about all keys inside MULTI, on a node that leads several shards.
 pub(crate) const SEVERAL_SHARDS: &str = "ERR This node serves the slots of another master, too, until that or a replica of it is back: commands \

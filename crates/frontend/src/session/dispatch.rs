@@ -12,12 +12,12 @@ mod startup;
 mod write;
 
 use commands::{CommandError, Handler, Renamed, Spec};
+use proxy::transaction::step::STEP_COMMAND;
 use resp::Arguments;
 
 use super::indexes::then_drop_indexes;
 use super::{Exchange, Next, ReadAccess, Session};
 use crate::client::registry::Client;
-use crate::proxy::transaction::step::STEP_COMMAND;
 use crate::service::Service;
 
 impl Session {

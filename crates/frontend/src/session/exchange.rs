@@ -4,13 +4,13 @@ use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use keyspace::Context;
+use proxy::queue::ForwardQueue;
 use resp::{Mark, Protocol, Reply};
 use shard::{IoCounters, Staged};
 
 use super::held::HeldCommands;
 use super::{Barrier, Next};
 use crate::client::mailbox::Mailbox;
-use crate::proxy::queue::ForwardQueue;
 
 /// The largest capacity that the empty scratch buffer keeps.
 const SCRATCH_BYTES_RETAINED: usize = 64 * 1024;

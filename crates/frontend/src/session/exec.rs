@@ -283,7 +283,7 @@ impl Session {
         recorder: &ReadRecorder,
         exchange: &mut Exchange,
     ) -> Result<(Reply, Vec<PubSubMessage>), ReadStop> {
-        let mut data = self.node.new_reply(exchange.reply.protocol());
+        let mut data = self.node.stats.memory.new_reply(exchange.reply.protocol());
         data.set_limit(exchange.reply.room());
         data.set_bound_start(Some(data.mark()));
         data.array(transaction.data_count());

@@ -13,13 +13,13 @@
 //! waits for the held messages, and no message is held while a subscriber may get events.
 
 use commands::{Flags, Handler, PubSubCommand, SessionCommand, Spec};
+use proxy::forward::NOT_SENT;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply, ReplyEnds};
 
 use super::command_kind::is_exec;
 use super::transaction::Transaction;
 use super::transaction::queue::{QueuedCommand, stored};
 use super::{Exchange, Next, Session};
-use crate::error_reply::NOT_SENT;
 
 /// Once this many bytes are held, the connection waits for its replies.
 const BYTES_MAX: usize = 256 * 1024;

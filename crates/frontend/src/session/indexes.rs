@@ -2,13 +2,13 @@
 //! `connection/indexes.rs` makes the changes.
 
 use commands::{DatabaseUse, Spec};
+use proxy::connections::BackendLinks;
+use proxy::plan::Plan;
+use proxy::queue::{Effect, ForwardQueue};
 use resp::{Arguments, Protocol, Reply};
 
 use super::{Deferred, Exchange, Next, Session};
 use crate::functions::current_functions;
-use crate::proxy::connections::BackendLinks;
-use crate::proxy::plan::Plan;
-use crate::proxy::queue::{Effect, ForwardQueue};
 
 impl Session {
     /// Accepts FT.CREATE and the like.
@@ -48,7 +48,7 @@ impl Session {
         let arguments = resp::parse_stored(&raw, &mut ranges).expect("just written");
         let spec = commands::resolve(arguments).expect("the caller has a valid command");
         queue.push(spec, plan(spec, arguments, &shard_map), effect);
-        self.proxy.links.get_or_insert_with(|| Box::new(BackendLinks::new(&self.node, self.client.id)));
+        self.proxy.links.get_or_insert_with(|| Box::new(BackendLinks::new(&self.node.proxy, self.client.id)));
         let (mut forwarder, mut reply) = (self.begin_forwarding(queue, Protocol::Resp2), Reply::new(Protocol::Resp2));
         forwarder.run(0, &mut reply).await;
         self.proxy.end_forwarding(forwarder);

@@ -7,6 +7,9 @@ use std::sync::Arc;
 
 use commands::Spec;
 use control::ShardMap;
+use proxy::merge::Merge;
+use proxy::plan::{self, Plan};
+use proxy::queue::Effect;
 use raft::Clock;
 use resp::{Arguments, ErrorLine, Reply, Value};
 use shard::{MODULE_BYTES_MAX, Module, ModuleFile, Modules};
@@ -15,9 +18,6 @@ use tokio::sync::oneshot;
 use super::{Deferred, Next, Session};
 use crate::functions::current_functions;
 use crate::modules::{commit, load_error, log_loaded, removed_types};
-use crate::proxy::plan::{self, Plan};
-use crate::proxy::queue::Effect;
-use crate::routing::merge::Merge;
 use crate::service::Service;
 
 const NO_CONFIG: &str = "ERR modules have no directives: pass the values with ARGS";

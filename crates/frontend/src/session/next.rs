@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use commands::{AdminCommand, MigrateArgs, ShardCopyCommand};
 use config::Member;
+use proxy::transaction::step::Step;
 use shard::{KeySet, Replica};
 use slot::Slot;
 
@@ -28,7 +29,6 @@ use super::server::config::ConfigChange;
 use super::transaction::Transaction;
 use super::{BlockingCommand, ClusterWork, FunctionRequest, SyncRequest};
 use crate::persistence::save_status::RunningSave;
-use crate::proxy::transaction::step::Step;
 use crate::replication::wait::WaitCall;
 use crate::routing::fan_out::FanOut;
 

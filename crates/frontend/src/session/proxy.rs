@@ -24,21 +24,22 @@ use std::time::Duration;
 use adapters::DOWN;
 use commands::{Flags, Handler, NodeCommand, ScriptCommand, ScriptName, ScriptRun, SessionCommand, Spec};
 use control::ShardMap;
+use proxy::connections::BackendLinks;
+use proxy::context::{ClientContext, RequestContext};
+use proxy::forward::Forwarder;
+use proxy::key_counts;
+use proxy::merge::Merge;
+use proxy::plan::{self, Destination, Part, Plan};
+use proxy::queue::{Effect, ForwardQueue};
 use resp::{ArgumentRanges, Arguments, Protocol, Reply, parse_stored};
 use shard::{NODE_OOM, WAITERS_OOM, WaiterClaim};
 use slot::Slot;
 use topology::ShardId;
 
 use super::info::info;
-use super::proxy_only;
-use super::{BlockingCommand, Exchange, Next, Session};
-use crate::client::registry::{Client, ClientContext, RequestContext};
-use crate::proxy::connections::BackendLinks;
-use crate::proxy::forward::Forwarder;
-use crate::proxy::plan::{self, Destination, Part, Plan};
-use crate::proxy::queue::{Effect, ForwardQueue};
-use crate::routing::key_counts;
-use crate::routing::merge::Merge;
+use super::{BlockingCommand, Exchange, Next, Session, proxy_only};
+use crate::client::registry::Client;
+use crate::proxy_host::ForwardingClient;
 use crate::service::Service;
 use backend::BackendSession;
 
@@ -66,7 +67,7 @@ impl ProxyState {
         let proxy_port = node.config.current().proxy_port;
         let is_proxy_client = proxy_port != 0 && client.backend_context.is_none() && port == Some(proxy_port);
         let links = (is_proxy_client && node.control.has_peers() || node.control.upstream().is_some())
-            .then(|| Box::new(BackendLinks::new(node, client.id)));
+            .then(|| Box::new(BackendLinks::new(&node.proxy, client.id)));
         Self { is_proxy_client: links.is_some(), links, has_waited: false, splits: false, backend_session: None }
     }
 
@@ -138,7 +139,7 @@ impl Session {
             }
             // No shard knows the scripts that this proxy runs itself.
             Handler::Script(ScriptCommand::Kill | ScriptCommand::FunctionKill)
-                if !self.node.scripts.slow_across_shards(raft::Clock::monotonic_ns(&self.node.clock)).is_empty() =>
+                if !self.node.proxy.slow_scripts().is_empty() =>
             {
                 None
             }
@@ -206,7 +207,7 @@ impl Session {
             return Next::Replies;
         }
         let Some(shard_map) = self.shard_map() else { return self.multi.refuse(DOWN.to_owned(), false, exchange) };
-        self.proxy.links.get_or_insert_with(|| Box::new(BackendLinks::new(&self.node, self.client.id)));
+        self.proxy.links.get_or_insert_with(|| Box::new(BackendLinks::new(&self.node.proxy, self.client.id)));
         exchange.commands += 1;
         self.profile.set_last_command(Some(spec));
         exchange.forward_queue.push(spec, Plan::of_query(arguments, &shard_map), Effect::None);
@@ -296,8 +297,12 @@ impl Session {
             request: RequestContext::default(),
         };
         Forwarder {
-            node: Arc::clone(&self.node),
-            client: Arc::clone(&self.client),
+            node: Arc::clone(&self.node.proxy),
+            client: Box::new(ForwardingClient {
+                node: Arc::clone(&self.node),
+                client: Arc::clone(&self.client),
+                pubsub: Rc::clone(self.subscriptions.pubsub()),
+            }),
             links: self.proxy.links.take().expect("only proxy clients forward commands, one batch at a time"),
             forward_queue,
             client_context,
@@ -309,7 +314,6 @@ impl Session {
             has_dropped_reply: false,
             splits: self.proxy.splits,
             caller: self.login.caller(&self.node, &self.client, true),
-            pubsub: Rc::clone(self.subscriptions.pubsub()),
         }
     }
 }

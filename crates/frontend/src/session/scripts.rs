@@ -418,7 +418,7 @@ impl Session {
 /// The scripts on this node that SCRIPT KILL or FUNCTION KILL would end.
 fn slow_scripts(node: &Service) -> Vec<std::sync::Arc<shard::RunningScript>> {
     let mut scripts = node.scripts.running.begun_by(u64::MAX);
-    scripts.extend(node.scripts.slow_across_shards(node.clock.monotonic_ns()));
+    scripts.extend(node.proxy.slow_scripts());
     scripts.extend(node.control.replicas().iter().filter_map(|replica| replica.shard.evaluated_script()));
     scripts
 }

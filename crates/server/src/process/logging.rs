@@ -44,6 +44,7 @@ const OWN: &[&str] = &[
     "cairn_server",
     "node",
     "frontend",
+    "proxy",
     "control",
     "sentinel",
     "config",

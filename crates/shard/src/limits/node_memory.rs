@@ -135,6 +135,11 @@ impl NodeMemory {
         bytes as u64 <= self.free_bytes() / BUFFER_SHARE || self.measure().is_none_or(fits)
     }
 
+    /// Creates an encoder for replies that may be large. It shares the node's free memory with those of other threads.
+    pub fn new_reply(self: &Arc<Self>, protocol: resp::Protocol) -> resp::Reply {
+        resp::Reply::with_memory(protocol, Arc::<Self>::clone(self))
+    }
+
     /// Registers a frozen view; see `frozen_views.rs`.
     pub fn open_view(&self) -> ViewGuard {
         self.views.open()

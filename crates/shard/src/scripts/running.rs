@@ -1,9 +1,11 @@
 //! A slow script, as SCRIPT KILL, FUNCTION STATS and the status see it.
 
-use std::sync::OnceLock;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use commands::{Handler, ScriptCommand, ScriptName, Spec};
+use parking_lot::Mutex;
 use resp::{ArgumentRanges, ErrorLine};
 
 use super::rules::show_hash;
@@ -60,5 +62,39 @@ impl RunningScript {
     /// The reply to the client of a killed script.
     pub fn killed_error(is_function: bool) -> ErrorLine {
         ErrorLine::err(format!("Script killed by user with {} KILL.", if is_function { "FUNCTION" } else { "SCRIPT" }))
+    }
+}
+
+/// Scripts that run outside of a shard's evaluation, by client id.
+#[derive(Default)]
+pub struct RunningScripts(Mutex<BTreeMap<u64, Arc<RunningScript>>>);
+
+/// Lists a script until this is dropped.
+pub struct ListedScript<'a> {
+    list: &'a RunningScripts,
+    /// The listed script.
+    pub script: Arc<RunningScript>,
+}
+
+impl RunningScripts {
+    /// Lists a client's script, unless `count_max` scripts are running.
+    pub fn begin(&self, script: RunningScript, count_max: usize) -> Option<ListedScript<'_>> {
+        let mut all = self.0.lock();
+        (all.len() < count_max).then(|| {
+            let script = Arc::new(script);
+            all.insert(script.client, Arc::clone(&script));
+            ListedScript { list: self, script }
+        })
+    }
+
+    /// The scripts that began by this time of the monotonic clock.
+    pub fn begun_by(&self, time_ns: u64) -> Vec<Arc<RunningScript>> {
+        self.0.lock().values().filter(|script| script.since_ns <= time_ns).cloned().collect()
+    }
+}
+
+impl Drop for ListedScript<'_> {
+    fn drop(&mut self) {
+        self.list.0.lock().remove(&self.script.client);
     }
 }

@@ -24,6 +24,9 @@ pub const DIFFERS: &str =
 pub const NO_SWAPDB: &str = "ERR SWAPDB is not allowed in cluster mode";
 /// The reply to a write while no leader is known.
 pub const NOREPLICAS: &str = "NOREPLICAS Not enough good replicas to write.";
+/// The reply to a read that this replica may not answer: the replica was the leader, and cannot confirm that its data
+/// is current.
+pub const MASTERDOWN: &str = "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.";
 
 /// Why a replica has certainly not run a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,4 +69,9 @@ impl WriteRefusal {
             Self::Locked => crate::LOCKED,
         }
     }
+}
+
+/// Builds the EXECABORT error for a transaction that is discarded because of `error`.
+pub fn exec_abort(error: &[u8]) -> Vec<u8> {
+    [b"EXECABORT Transaction discarded because of: ", error.strip_prefix(b"ERR ").unwrap_or(error)].concat()
 }

@@ -268,6 +268,16 @@ const ROWS: &[Row] = &[
         pure: false,
     },
     Row {
+        name: "proxy",
+        uses: &[
+            "slot", "resp", "keyspace", "commands", "topology", "adapters", "raft", "platform", "shard", "config",
+            "control",
+        ],
+        tests_use: &[],
+        libraries: &["bytes", "tokio", "tracing", "parking_lot"],
+        pure: false,
+    },
+    Row {
         name: "frontend",
         uses: &[
             "hostport",
@@ -286,6 +296,7 @@ const ROWS: &[Row] = &[
             "shard",
             "config",
             "control",
+            "proxy",
         ],
         tests_use: &[],
         libraries: &["chrono", "prometheus", "serde", "serde_json", "bytes", "tokio", "tracing", "parking_lot"],

@@ -15,7 +15,7 @@ const IMPURE: [&str; 8] = ["fs", "net", "env", "process", "thread", "io", "time:
 const PURE: [&str; 5] = ["slot", "resp", "keyspace", "commands", "acl"];
 
 /// The crates of a node. Their errors reach clients, operators and the log, and the error type says which of these.
-const TYPED_ERRORS: [&str; 5] = ["node", "frontend", "control", "shard", "scripting"];
+const TYPED_ERRORS: [&str; 6] = ["node", "frontend", "proxy", "control", "shard", "scripting"];
 
 /// Endings of type names that carry no meaning.
 const EMPTY_WORDS: [&str; 6] = ["Manager", "Helper", "Util", "Utils", "Impl", "Info"];
@@ -104,7 +104,7 @@ fn a_node_does_not_decide_by_the_name_of_a_row() {
     ];
     let mut wrong = Vec::new();
     for file in tree::rust_files() {
-        if matches!(file.crate_name(), Some("frontend" | "shard")) && !file.is_test() && file.path != FROZEN {
+        if matches!(file.crate_name(), Some("frontend" | "proxy" | "shard")) && !file.is_test() && file.path != FROZEN {
             let decides = |(_, line): &(usize, &str)| COMPARISONS.iter().any(|text| line.contains(text));
             wrong.extend(code_lines(&file.text).filter(decides).map(|(number, _)| format!("{}:{number}", file.path)));
         }

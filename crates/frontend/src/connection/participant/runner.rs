@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use commands::{Flags, Spec, TooMuchWork};
 use platform::DynClock;
+use proxy::transaction::step::UNSUPPORTED;
+use proxy::transaction::{
+    BYTES_MAX, NO_MEMORY_FOR_REPLIES, RUN_TIME_MAX, TOO_MANY_BYTES, TOO_MANY_REPLY_BYTES, TOO_SLOW,
+};
 use raft::Clock as _;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply};
 use shard::{NODE_OOM, Operation, REPLY_BYTES_MIN, Shard, Transit, TransitClaim, Workspace};
 
 use super::{Failure, GROWTH_BYTES_MIN, Outcome};
-use crate::proxy::transaction::step::UNSUPPORTED;
-use crate::proxy::transaction::{
-    BYTES_MAX, NO_MEMORY_FOR_REPLIES, RUN_TIME_MAX, TOO_MANY_BYTES, TOO_MANY_REPLY_BYTES, TOO_SLOW,
-};
 use crate::queries::THREADS_MAX;
 use crate::service::Service;
 
@@ -44,7 +44,7 @@ impl Runner {
         mut workspace: Workspace,
         operations: Vec<Operation>,
     ) -> Self {
-        let mut replies = node.new_reply(Protocol::Resp2);
+        let mut replies = node.stats.memory.new_reply(Protocol::Resp2);
         // The claim refuses replies above half of this limit, so stop building them there. With ample memory, keep the
         // whole limit: a huge read then gets the error for replies above 1 GB.
         let bytes_max = shard.reply_bytes_max();

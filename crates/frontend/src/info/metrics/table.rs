@@ -90,22 +90,22 @@ const PROXY: &[Metric] = &[
     counter(
         "cairn_proxy_recovered_requests_total",
         "Requests of this node's proxy whose outcome it recovered after a failure.",
-        Always(|node| load(&node.request_ids.recovered)),
+        Always(|node| load(&node.proxy.request_ids.recovered)),
     ),
     counter(
         "cairn_proxy_transactions_total",
         "Transactions across shards that this node's proxy has completed.",
-        Always(|node| load(&node.transactions.completed)),
+        Always(|node| load(&node.proxy.transactions.completed)),
     ),
     counter(
         "cairn_proxy_transaction_conflicts_total",
         "Attempts of such transactions that met a conflict and were repeated.",
-        Always(|node| load(&node.transactions.conflicts)),
+        Always(|node| load(&node.proxy.transactions.conflicts)),
     ),
     counter(
         "cairn_proxy_recovered_transactions_total",
         "Transactions that this node has finished without their proxy.",
-        Always(|node| load(&node.transactions.recovered)),
+        Always(|node| load(&node.proxy.transactions.recovered)),
     ),
     gauge(
         "cairn_proxy_prepared_transactions",
@@ -120,7 +120,7 @@ const PROXY: &[Metric] = &[
     counter(
         "cairn_proxy_uncertain_replies_total",
         "Commands that this node's proxy answered with UNCERTAIN.",
-        Always(|node| load(&node.request_ids.uncertain)),
+        Always(|node| load(&node.proxy.request_ids.uncertain)),
     ),
 ];
 

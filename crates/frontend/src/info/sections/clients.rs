@@ -43,12 +43,12 @@ pub(super) fn proxy(node: &Service, lines: &mut Lines) {
     let (sessions, reply_bytes) = node.reply_table_usage();
     lines.add("proxy_stored_sessions", sessions);
     lines.add("proxy_stored_reply_bytes", reply_bytes);
-    lines.add("proxy_recovered_requests", node.request_ids.recovered.load(Ordering::Relaxed));
-    lines.add("proxy_uncertain_replies", node.request_ids.uncertain.load(Ordering::Relaxed));
+    lines.add("proxy_recovered_requests", node.proxy.request_ids.recovered.load(Ordering::Relaxed));
+    lines.add("proxy_uncertain_replies", node.proxy.request_ids.uncertain.load(Ordering::Relaxed));
     let (locks, oldest) = node.transaction_locks();
-    lines.add("proxy_transactions", node.transactions.completed.load(Ordering::Relaxed));
-    lines.add("proxy_transaction_conflicts", node.transactions.conflicts.load(Ordering::Relaxed));
-    lines.add("proxy_recovered_transactions", node.transactions.recovered.load(Ordering::Relaxed));
+    lines.add("proxy_transactions", node.proxy.transactions.completed.load(Ordering::Relaxed));
+    lines.add("proxy_transaction_conflicts", node.proxy.transactions.conflicts.load(Ordering::Relaxed));
+    lines.add("proxy_recovered_transactions", node.proxy.transactions.recovered.load(Ordering::Relaxed));
     lines.add("proxy_prepared_transactions", locks);
     lines.add("proxy_oldest_lock_ms", oldest.as_millis());
     let Some(upstream) = node.control.upstream() else {

@@ -2,20 +2,19 @@
 
 use commands::{CommandError, Flags, Handler, Spec};
 use resp::Arguments;
+use shard::exec_abort;
 
 use super::http::{is_http, warn_of_http};
 use super::startup::{master_elsewhere, waits_for_modules, waits_for_start};
 use crate::client::registry::Client;
-use crate::error_reply::exec_abort;
 use crate::service::Service;
 use crate::session::auth::login::Login;
 use crate::session::auth::permissions::may_join_shard;
 use crate::session::command_kind::is_on_data;
 use crate::session::proxy::backend::NOT_HERE;
-use crate::session::proxy_only;
 use crate::session::pubsub::subscriber_refusal;
 use crate::session::rejection::{Rejection, Stop};
-use crate::session::{Exchange, Next, ReadAccess, Session};
+use crate::session::{Exchange, Next, ReadAccess, Session, proxy_only};
 
 impl Session {
     /// Checks a command before it is routed. The order decides which error a client gets.

@@ -113,7 +113,7 @@ impl Session {
         let turns = Arc::clone(&self.node.queries.turns).acquire_many_owned(turn_count).await;
         let shard = &self.replica.shard;
         read.context.working_bytes_max = shard.working_bytes_max() / divisor;
-        let mut reply = self.node.new_reply(protocol);
+        let mut reply = self.node.stats.memory.new_reply(protocol);
         let share_bytes = (shard.reply_bytes_max() / divisor).min(SHARE_BYTES_MAX);
         let is_limited_by_share = !is_alone && share_bytes < read.reply_bytes_max;
         reply.set_limit(if is_limited_by_share { share_bytes } else { read.reply_bytes_max });

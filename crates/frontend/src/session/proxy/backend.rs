@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use commands::{AcrossShards, Args, Handler, ReplyMerge, Spec};
+use proxy::message::encode_preconditions;
+use proxy::transaction::step::{Step, UNSUPPORTED};
 use resp::{Arguments, ReplyEnds};
 use shard::{Field, Marker, NODE_OOM, Replica, Transit, TransitClaim};
 use slot::Slot;
@@ -15,8 +17,6 @@ use topology::ShardId;
 
 use super::ProxyState;
 use crate::client::registry::Client;
-use crate::proxy::message::encode_preconditions;
-use crate::proxy::transaction::step::{Step, UNSUPPORTED};
 use crate::service::Service;
 use crate::session::routing::switch_unless_current;
 use crate::session::{Deferred, Exchange, Next, Session, command_kind};

@@ -1,16 +1,15 @@
 //! EXEC of a proxy client: forwards the queued commands on data as one transaction. The other commands run on this
 //! node, once the forwarded ones have their replies.
 
-use commands::{DatabaseUse, Flags, Handler, NodeCommand, Spec};
+use commands::{DatabaseUse, Flags, Handler, NodeCommand, Spec, sorts_by_keys_elsewhere};
 use control::ShardMap;
+use proxy::plan::{Destination, Part};
+use proxy::queue::{Effect, ForwardQueue, QueuedTransaction};
 use resp::{ArgumentRanges, Arguments, Reply};
 use shard::{COMMAND_BYTES_MAX, NODE_OOM, TOO_LARGE};
 use slot::Slot;
 
 use super::effect_of;
-use crate::proxy::plan::{Destination, Part};
-use crate::proxy::queue::{Effect, ForwardQueue, QueuedTransaction};
-use crate::routing::cross_slot::sorts_by_keys_elsewhere;
 use crate::session::transaction::Transaction;
 use crate::session::transaction::queue::stored;
 use crate::session::{Deferred, Exchange, Next, Session};

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use keyspace::{Context, Keyspace};
+use proxy::watch::{TOO_MANY_WATCHED, WATCHED_BYTES_MAX, WATCHED_MAX};
 use resp::Arguments;
 use shard::{Precondition, Replica};
 
-use crate::proxy::watch::{TOO_MANY_WATCHED, WATCHED_BYTES_MAX, WATCHED_MAX};
 use crate::session::ReadAccess;
 use crate::session::context::CommandContext;
 

@@ -1,0 +1,112 @@
+//! Implements the traits through which the crate `proxy` reaches the node's clients.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use commands::{QueryHost, Spec};
+use platform::tasks::LocalFuture;
+use proxy::context::BackendContext;
+use proxy::host::{BackendClient, ClientHost, ProxyClient};
+use resp::Arguments;
+use shard::{NodeSubscribers, PubSubMessage, Revoked, UnblockReason};
+
+use crate::auth::acl_log::AclRefusals;
+use crate::client::registry::{Client, WaitsOn, end_once};
+use crate::notifier::Notifier;
+use crate::pubsub::PubSub;
+use crate::query_attempt::Attempt;
+use crate::service::Service;
+
+/// The tracking, the subscriptions and the permissions of all clients.
+pub(crate) struct NodeClients {
+    pub(crate) notifier: Arc<Notifier>,
+    pub(crate) acl_log: Arc<AclRefusals>,
+}
+
+impl ClientHost for NodeClients {
+    fn track_reads(&self, client: u64, keys: &mut dyn Iterator<Item = &[u8]>) {
+        self.notifier.tracking.remember(client, keys);
+    }
+
+    fn revoked(&self, client: u64, database: u8, spec: &Spec, arguments: Arguments<'_>) -> Option<Revoked> {
+        self.acl_log.revoked(client, database, spec, arguments)
+    }
+
+    fn subscribers(&self) -> Arc<NodeSubscribers> {
+        Arc::clone(&self.notifier.subscriber_index.for_scripts)
+    }
+}
+
+/// A client whose commands are being forwarded, with the Pub/Sub state of its I/O thread.
+pub(crate) struct ForwardingClient {
+    pub(crate) node: Arc<Service>,
+    pub(crate) client: Arc<Client>,
+    pub(crate) pubsub: Rc<PubSub>,
+}
+
+impl ProxyClient for ForwardingClient {
+    fn id(&self) -> u64 {
+        self.client.id
+    }
+
+    fn address(&self) -> &str {
+        &self.client.address
+    }
+
+    fn held_bytes(&self) -> u64 {
+        self.client.held_bytes.load(Ordering::Relaxed)
+    }
+
+    fn record_held_bytes(&self, bytes: u64) {
+        self.node.record_held_bytes(&self.client, bytes);
+    }
+
+    fn is_evicted(&self) -> bool {
+        self.client.is_evicted()
+    }
+
+    fn take_published(&self) -> bool {
+        self.client.take_published()
+    }
+
+    fn publish<'a>(&'a self, messages: &'a [PubSubMessage]) -> LocalFuture<'a, ()> {
+        Box::pin(async move {
+            let mut must_wait = false;
+            for message in messages {
+                self.client.record_publish();
+                must_wait |= self.pubsub.publish(message.channel(), message.message(), message.is_sharded).must_wait;
+            }
+            if must_wait {
+                self.node.notifier.subscriber_index.wait_for_capacity().await;
+            }
+        })
+    }
+
+    fn with_query_host(&self, began_ns: u64, merge: &mut dyn FnMut(&dyn QueryHost)) {
+        merge(&Attempt::until_timeout(&self.node, &self.client, began_ns));
+    }
+}
+
+impl BackendClient for Client {
+    fn id(&self) -> u64 {
+        self.id
+    }
+
+    fn context(&self) -> &BackendContext {
+        self.backend_context.as_ref().expect("the backend gets only the clients of its connections")
+    }
+
+    fn unblock(&self, reason: UnblockReason) {
+        let waits_on = self.waits_on.lock().clone();
+        match waits_on {
+            Some(WaitsOn::Key(shard)) => drop(shard.withdraw(self.id, reason)),
+            Some(WaitsOn::Copies(ending)) => drop(end_once(&ending, reason)),
+            None => (),
+        }
+    }
+
+    fn take_published(&self) -> bool {
+        self.has_published.swap(false, Ordering::Relaxed)
+    }
+}

@@ -1,0 +1,52 @@
+//! What the proxy needs of the node's clients.
+
+use std::sync::Arc;
+
+use commands::{QueryHost, Spec};
+use platform::tasks::LocalFuture;
+use resp::Arguments;
+use shard::{NodeSubscribers, PubSubMessage, Revoked, UnblockReason};
+
+use crate::context::BackendContext;
+
+/// All clients of the node, which it names by their ids.
+pub trait ClientHost: Send + Sync {
+    /// Records for CLIENT TRACKING that a client is about to read these keys.
+    fn track_reads(&self, client: u64, keys: &mut dyn Iterator<Item = &[u8]>);
+    /// Why a client may no longer run a command that has waited; `None` if it still may.
+    fn revoked(&self, client: u64, database: u8, spec: &Spec, arguments: Arguments<'_>) -> Option<Revoked>;
+    /// The subscribers that a script's PUBLISH counts.
+    fn subscribers(&self) -> Arc<NodeSubscribers>;
+}
+
+/// The client whose commands are being forwarded. It stays on its I/O thread.
+pub trait ProxyClient {
+    /// Its id, as in CLIENT ID.
+    fn id(&self) -> u64;
+    /// Its address, as in CLIENT LIST.
+    fn address(&self) -> &str;
+    /// The memory that the node holds for it.
+    fn held_bytes(&self) -> u64;
+    /// Records that memory. The node may then evict clients, also this one.
+    fn record_held_bytes(&self, bytes: u64);
+    /// Whether the node closes it to free memory.
+    fn is_evicted(&self) -> bool;
+    /// Whether it has published a message since the last call.
+    fn take_published(&self) -> bool;
+    /// Publishes the messages of its scripts, and waits until the subscribers have room for more.
+    fn publish<'a>(&'a self, messages: &'a [PubSubMessage]) -> LocalFuture<'a, ()>;
+    /// Calls `merge` with the limits of a query that began at this time of the monotonic clock.
+    fn with_query_host(&self, began_ns: u64, merge: &mut dyn FnMut(&dyn QueryHost));
+}
+
+/// The client of a backend connection.
+pub trait BackendClient: Send + Sync {
+    /// Its id on this node.
+    fn id(&self) -> u64;
+    /// Where its session finds the context of each request.
+    fn context(&self) -> &BackendContext;
+    /// Ends the wait of its blocked command, if it has one.
+    fn unblock(&self, reason: UnblockReason);
+    /// Whether it has published a message since the last call.
+    fn take_published(&self) -> bool;
+}

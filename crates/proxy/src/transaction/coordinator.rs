@@ -1,0 +1,131 @@
+//! The coordinator of a transaction: makes attempts until one succeeds, or the client must get an error.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use resp::Protocol;
+use shard::{Caller, Operation, PubSubMessage};
+use tokio::time::Instant;
+
+use super::attempt::{Attempt, UsedKeys};
+use super::execute::Executor;
+use super::script::Scripts;
+use super::sender::StepSender;
+use super::{RUN_TIME_MAX, Stop, Work};
+use crate::patience::Patience;
+use crate::queue::null_array;
+
+/// How long a transaction may be silent before it loses its reservations, and before its locks are resolved without it.
+/// A transaction that takes longer gets a longer lease for its next attempt.
+const LEASE_MIN: Duration = Duration::from_millis(1500);
+/// After this many conflicts, a transaction reserves all keys. That also stops expiry and scripts with undeclared keys.
+const CONFLICTS_BEFORE_ALL_KEYS: u32 = 6;
+/// A transaction gives up if it still meets conflicts after this time.
+const CONFLICTS_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Runs the transactions of one client.
+pub(crate) struct Coordinator<'a> {
+    pub(super) sender: StepSender<'a>,
+    pub(super) client: u64,
+    /// The client has CLIENT TRACKING on.
+    pub(crate) tracks_reads: bool,
+    /// The client does not wait for a shard without a leader.
+    pub(crate) has_waited: bool,
+    scripts: Scripts,
+    /// The Pub/Sub messages of the committed scripts.
+    pub(crate) published: Vec<PubSubMessage>,
+    /// Whether the last attempt has used more than one shard.
+    pub(crate) spans_shards: bool,
+}
+
+impl<'a> Coordinator<'a> {
+    /// `caller` is the user of the client's scripts, if that user is restricted.
+    pub(crate) fn new(sender: StepSender<'a>, client: u64, caller: Option<Caller>) -> Self {
+        let (scripts, published) = (Scripts::new(client, caller), Vec::new());
+        Self { sender, client, tracks_reads: false, has_waited: false, scripts, published, spans_shards: false }
+    }
+
+    pub(super) fn protocol(&self) -> Protocol {
+        self.sender.client_context.protocol
+    }
+
+    /// The client's command, in the form that a shard runs.
+    pub(super) fn operation(&self, raw: Bytes) -> Operation {
+        let (database, protocol) = (self.sender.client_context.database, self.protocol());
+        Operation { database, protocol, is_in_script: false, is_trial: false, event: None, raw }
+    }
+
+    /// Makes attempts until one succeeds. If `work` is a blocking XREAD, replaces each `$` in it.
+    pub(crate) async fn run(&mut self, work: &mut Work<'_>) -> Result<Bytes, Stop> {
+        let (node, began, timeout) = (self.sender.node, Instant::now(), self.sender.timeout);
+        let (mut used, mut lease, mut conflicts) = (UsedKeys::default(), LEASE_MIN, 0);
+        let (pauses, mut unavailable_for) = (Patience::new(timeout), Duration::ZERO);
+        loop {
+            let (result, run_time, progressed) = self.attempt(work, &mut used, lease, conflicts > 0).await;
+            lease = lease.max((2 * run_time).min(RUN_TIME_MAX));
+            match result {
+                Ok(reply) => {
+                    node.transactions.completed.fetch_add(1, Ordering::Relaxed);
+                    return Ok(reply);
+                }
+                Err(Stop::NeedsAllKeys) => used.is_all = true,
+                Err(Stop::LateShard | Stop::NeedsMemory) => (),
+                Err(Stop::Conflict) if began.elapsed() < CONFLICTS_TIME_MAX => {
+                    node.transactions.conflicts.fetch_add(1, Ordering::Relaxed);
+                    conflicts += 1;
+                    used.is_all |= conflicts >= CONFLICTS_BEFORE_ALL_KEYS;
+                }
+                Err(Stop::Unavailable(_)) if !self.has_waited && unavailable_for + progressed.elapsed() < timeout => {
+                    pauses.pause(node.control.watch_leaders()).await;
+                    unavailable_for += progressed.elapsed();
+                }
+                Err(stop) => return Err(stop),
+            }
+        }
+    }
+
+    /// Makes one attempt. Also returns how long it has run, and when a step last succeeded.
+    async fn attempt(
+        &mut self,
+        work: &mut Work<'_>,
+        used: &mut UsedKeys,
+        lease: Duration,
+        reserves: bool,
+    ) -> (Result<Bytes, Stop>, Duration, Instant) {
+        let (template, began) = (self.operation(Bytes::new()), Instant::now());
+        let Some(shard_map) = self.sender.node.control.shard_map().filter(|map| !map.shards().is_empty()) else {
+            return (Err(Stop::Unavailable(None)), Duration::ZERO, began);
+        };
+        let mut attempt = Attempt::new(&mut self.sender, shard_map, used, lease);
+        attempt.tracking_client = self.tracks_reads.then_some(self.client);
+        let mut executor = Executor { attempt, scripts: &mut self.scripts, results: Vec::new() };
+        let mut committing = None;
+        let result = async {
+            if let Work::Multi(_, Some(watch)) = work {
+                watch.follow(&executor.attempt.shard_map);
+                if watch.is_lost {
+                    return Ok(null_array(template.protocol));
+                }
+                executor.attempt.watched = watch.by_shard();
+                watch.key_names().try_for_each(|key| executor.attempt.record_key(key))?;
+            }
+            let (reply, fixed) = executor.run(work, &template, reserves).await?;
+            (self.spans_shards, committing) = (executor.attempt.spans_shards(), Some(Instant::now()));
+            executor.attempt.commit().await?;
+            fixed.into_iter().for_each(|raw| *work = Work::Command(raw));
+            Ok(reply)
+        }
+        .await;
+        let Executor { attempt, results, .. } = executor;
+        for mut script in results.into_iter().filter(|_| result.is_ok()) {
+            script.report_denied();
+            self.published.append(&mut script.published);
+        }
+        // A commit that fails for a conflict may have been too slow for its lease.
+        let commit_time = committing.filter(|_| result == Err(Stop::Conflict)).map(|since| since.elapsed());
+        let (run_time, progressed) = (attempt.run_time() + commit_time.unwrap_or_default(), attempt.progressed);
+        attempt.end().await;
+        (result, run_time, progressed)
+    }
+}
