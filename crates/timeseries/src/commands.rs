@@ -6,6 +6,7 @@ mod range_options;
 mod read;
 mod reply;
 mod rules;
+mod work;
 mod write;
 
 use keyspace::{Context, Keyspace, ModuleEdit};
@@ -55,7 +56,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::new("TS.CREATE",     -2, Grow(write::create),             "1.0.0", CREATE,         "Creates an empty time series.").fast(),
     Command::new("TS.ALTER",      -2, Grow(write::alter),              "1.0.0", ALTER,          "Changes the options or the labels of a time series."),
     Command::new("TS.ADD",        -4, Grow(write::add),                "1.0.0", ADD,            "Adds a sample.").propagated_as(write::add_with_time).scans_value(),
-    Command::new("TS.MADD",       -4, Grow(write::add_many),           "1.0.0", ADD_MANY,       "Adds samples to time series that exist.").with_keys(Keys::Range(1, -1, 3)).propagated_as(write::add_many_with_time).grows(write::ADD_MANY_GROWTH).scans_value().across_shards(AcrossShards::Split(ReplyMerge::KeyOrder)).limits_work(),
+    Command::new("TS.MADD",       -4, Grow(write::add_many),           "1.0.0", ADD_MANY,       "Adds samples to time series that exist.").with_keys(Keys::Range(1, -1, 3)).propagated_as(write::add_many_with_time).grows(work::ADD_MANY_GROWTH).scans_value().across_shards(AcrossShards::Split(ReplyMerge::KeyOrder)).limits_work(),
     Command::new("TS.INCRBY",     -3, Grow(write::increment::<1>),     "1.0.0", INCREMENT,      "Adds a sample that is higher than the last one.").propagated_as(write::increment_with_time).scans_value(),
     Command::new("TS.DECRBY",     -3, Grow(write::increment::<-1>),    "1.0.0", INCREMENT,      "Adds a sample that is lower than the last one.").propagated_as(write::increment_with_time).scans_value(),
     Command::new("TS.DEL",         4, Write(write::delete),            "1.6.0", "key from to",  "Deletes the samples in a range of times.").scans_value(),

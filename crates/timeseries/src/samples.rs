@@ -83,6 +83,15 @@ impl Samples {
         self.overlapping(times).map(|at| count_in(self.chunk(at))).sum()
     }
 
+    /// The length of the chunk that has this time, or would get it.
+    pub(crate) fn chunk_len_at(&self, time: u64) -> usize {
+        self.open.as_ref().map_or(0, |_| self.chunk(self.chunk_for(time)).len())
+    }
+
+    fn chunk_for(&self, time: u64) -> usize {
+        self.overlapping(&(0..=time)).end.saturating_sub(1)
+    }
+
     pub(crate) fn value_at(&self, time: u64) -> Option<f64> {
         let last = self.last().filter(|last| time <= last.time)?;
         if time == last.time { Some(last.value) } else { self.ascending(time..=time).next().map(|found| found.value) }
@@ -125,7 +134,7 @@ impl Samples {
         if self.open.is_none() {
             return self.splice(0..0, vec![Chunk::new(sample)]);
         }
-        let at = self.overlapping(&(0..=sample.time)).end.saturating_sub(1);
+        let at = self.chunk_for(sample.time);
         let mut samples: Vec<Sample> = self.chunk(at).iter().collect();
         match samples.binary_search_by_key(&sample.time, |other| other.time) {
             Ok(position) => samples[position] = sample,

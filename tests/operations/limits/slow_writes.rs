@@ -31,6 +31,17 @@ fn overwriting_many_samples_of_a_large_bucket_is_refused() {
 }
 
 #[test]
+fn a_backfill_of_a_large_chunk_is_refused_only_with_the_newest_sample_first() {
+    let server = Server::start(&[]);
+    let mut client = server.client();
+    let mut samples: Vec<String> = (1..=50_000).rev().map(|time| format!("s {time} {time}")).collect();
+    assert_eq!(client.run("TS.CREATE s CHUNK_SIZE 1048576"), Value::ok());
+    assert_refused(&client.run(&format!("TS.MADD {}", samples.join(" "))));
+    samples.reverse();
+    assert_eq!(client.run(&format!("TS.MADD {}", samples.join(" "))).elements().len(), samples.len());
+}
+
+#[test]
 fn many_items_for_a_full_cuckoo_filter_are_refused() {
     let server = Server::start(&[]);
     let mut client = server.client();

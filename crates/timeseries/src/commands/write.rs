@@ -1,10 +1,8 @@
 //! The commands that create a series, change its options, and add or delete samples.
 
-use std::collections::BTreeMap;
-
 use keyspace::{Context, EventClass, Keyspace, parse_integer};
-use module_api::{Args, Growth, GrowthRule, Outcome, limit_work};
-use resp::{Arguments, Reply};
+use module_api::{Args, Outcome};
+use resp::Reply;
 
 use super::options::{Options, take_key};
 use super::range_options::parse_bounds;
@@ -53,43 +51,6 @@ pub(super) fn add(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Contex
     reply.integer(add_sample(keyspace, context, key, sample, options.on_duplicate)?);
     keyspace.notify(context, EventClass::Module, "ts.add", key);
     Ok(())
-}
-
-/// A sample that is no append makes each rule read its whole bucket again. So the work of a long TS.MADD can grow with the
-/// square of its length.
-pub(super) const ADD_MANY_GROWTH: GrowthRule = {
-    const SAMPLES_UNCHECKED: usize = 1000;
-    GrowthRule::Varies(|arguments| Growth::of_values_if(arguments.len() > 1 + 3 * SAMPLES_UNCHECKED), estimate_many)
-};
-
-fn estimate_many(keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context) -> Option<usize> {
-    /// Counting the samples of a bucket decodes up to two chunks.
-    const COUNT_STEPS: u64 = 1000;
-    let mut args = Args::new(arguments, 1);
-    let mut last_times = BTreeMap::new();
-    let mut bucket_counts = BTreeMap::new();
-    let mut steps = 0;
-    while args.remaining() >= 3 {
-        let key = args.bytes().ok()?;
-        let Ok(sample) = parse_sample(&mut args, context) else { continue };
-        let Some(found) = series(keyspace, context, key).ok().filter(|found| !found.rules.is_empty()) else { continue };
-        let last_time = last_times.entry(key).or_insert_with(|| found.last_time());
-        if sample.time > *last_time {
-            *last_time = sample.time;
-        } else if found.admit(sample, None).is_ok() {
-            for rule in &found.rules {
-                let (start, end) = rule.buckets.around(sample.time);
-                let count = bucket_counts.entry((key, start, end)).or_insert_with(|| {
-                    steps += COUNT_STEPS;
-                    found.samples.count(&(start..=end - 1)) as u64
-                });
-                *count += 1;
-                steps += *count;
-            }
-            limit_work(context, steps)?;
-        }
-    }
-    Some(arguments.raw().len())
 }
 
 /// Each sample succeeds or fails by itself, as in Redis.
@@ -184,7 +145,7 @@ fn add_sample(
 }
 
 /// Takes a time and a value, also if one of them is invalid.
-fn parse_sample(args: &mut Args<'_>, context: &Context) -> Outcome<Sample> {
+pub(super) fn parse_sample(args: &mut Args<'_>, context: &Context) -> Outcome<Sample> {
     let (time, value) = (args.bytes()?, args.bytes()?);
     let value = parse_value(value).ok_or("ERR TSDB: invalid value")?;
     Ok(Sample { time: parse_time(time, context)?, value })
