@@ -190,12 +190,12 @@ fn without_disk(config: &Config, id: NodeId, tls: &Tls, audit: Arc<AuditTrail>) 
     })
 }
 
-/// Lowers the priority of the threads that encode snapshots and files.
+/// Lowers the priority of the threads that encode snapshots and files, or run a script that may never end.
 fn set_priority(thread: NodeThread) {
-    if matches!(thread, NodeThread::Reclaim | NodeThread::Save(_))
+    if matches!(thread, NodeThread::Reclaim | NodeThread::Save(_) | NodeThread::Script(_))
         && let Err(why) = storage::lower_thread_priority()
     {
-        tracing::warn!("snapshots are encoded at the same priority as everything else: {why}");
+        tracing::warn!("background work runs at the same priority as everything else: {why}");
     }
 }
 
