@@ -57,7 +57,7 @@ impl ControlPlane {
     pub(crate) fn answer_check(&self, group: GroupId, id: u64, query: &CheckQuery) -> Answer {
         let replica = self.replica_of(group).filter(|replica| replica.group().is_some_and(|open| open.id() == group));
         replica.map_or(Answer::NotNow, |replica| {
-            Answer::Check(replica.shard.checks.answer(id, query, replica.shard.applied_index()))
+            Answer::Check(replica.shard.checks.answer(id, query, replica.shard.applied.index()))
         })
     }
 }

@@ -110,7 +110,7 @@ impl ControlPlane {
     pub fn fences(&self, slot: Slot) -> Vec<(GroupId, Option<u64>, bool)> {
         let Some(cluster) = &self.cluster else { return Vec::new() };
         let of = |(shard, replica): (ShardId, Arc<Replica>)| {
-            let data = replica.shard.data.read();
+            let data = replica.shard.data.blocking().read();
             (GroupId(shard.0), data.fence.version(), data.fence.serves(slot))
         };
         cluster.replicas().into_iter().map(of).collect()

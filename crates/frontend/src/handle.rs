@@ -388,14 +388,14 @@ impl Frontend {
             return Vec::new();
         }
         let home = self.service.control.home();
-        let data = home.shard.read_data().await;
+        let data = home.shard.data.read().await;
         let counts = databases.map(|database| (database, data.key_count(database.into()) as u64));
         counts.filter(|(_, count)| *count > 0).collect()
     }
 
     /// Whether the data of the home shard has ever changed.
     pub async fn has_written(&self) -> bool {
-        self.service.control.home().shard.read_data().await.revision() > 0
+        self.service.control.home().shard.data.read().await.revision() > 0
     }
 
     /// Records when this server has discarded its own data to join another one, for SHARDCOPY HISTORY.
@@ -437,7 +437,7 @@ impl Frontend {
         // The data of a file does not count as changes since the last save. That of the log does, as in Redis with an
         // append-only file, because the last RDB file may lack any of it.
         if keys > 0 {
-            service.persistence.saving.count_from(service.control.home().shard.revision.load(Ordering::Relaxed));
+            service.persistence.saving.count_from(service.control.home().shard.applied.revision());
         }
         service.persistence.loading.end(keys, expired);
     }

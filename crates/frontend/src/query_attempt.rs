@@ -84,7 +84,7 @@ impl QueryHost for Attempt<'_> {
 
     fn transaction_age(&self) -> Option<Duration> {
         let (shard, query) = self.read?;
-        shard.transaction_age(query, self.node.clock.monotonic_ns())
+        shard.transactions.age(query, self.node.clock.monotonic_ns())
     }
 
     fn await_index(&self, timeout_ms: Option<u64>) {

@@ -131,7 +131,11 @@ impl Service {
 
     /// How many transactions across shards hold locks on this node's replicas, and the age of the oldest lock.
     pub(crate) fn transaction_locks(&self) -> (usize, Duration) {
-        let locks = self.control.replicas().into_iter().map(|replica| replica.shard.lock_queue.lock_count_and_age());
+        let locks = self
+            .control
+            .replicas()
+            .into_iter()
+            .map(|replica| replica.shard.transactions.lock_queue.lock_count_and_age());
         locks.fold((0, Duration::ZERO), |(count, oldest), (more, age)| (count + more, oldest.max(age)))
     }
 
@@ -149,6 +153,6 @@ impl Service {
     pub(crate) fn is_serving_from(&self, replica: &Replica) -> bool {
         self.control.is_loaded()
             && !self.persistence.loading.is_on()
-            && !replica.shard.imported.is_incomplete.load(Ordering::Relaxed)
+            && !replica.shard.applied.import.is_incomplete.load(Ordering::Relaxed)
     }
 }

@@ -29,7 +29,7 @@ impl Node {
 
     /// Whether a load into the shard has begun but not finished, so that its data is incomplete.
     pub fn has_incomplete_data(&self) -> bool {
-        self.control.home().shard.imported.is_incomplete.load(Ordering::Relaxed)
+        self.control.home().shard.applied.import.is_incomplete.load(Ordering::Relaxed)
     }
 
     /// The databases from `first` on that have keys, each with its number of keys.

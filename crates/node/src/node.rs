@@ -255,7 +255,7 @@ impl Node {
 
     /// Whether any of the node's replicas was ever written to.
     pub fn has_data(&self) -> bool {
-        self.control.replicas().iter().any(|replica| replica.shard.revision.load(Ordering::Relaxed) > 0)
+        self.control.replicas().iter().any(|replica| replica.shard.applied.revision() > 0)
     }
 
     /// The node's configuration.

@@ -261,7 +261,8 @@ impl Backend {
 
     /// Drops the idle connections with large buffers, if they hold more than the node has free. Their proxies open others.
     fn maybe_drop_grown(&self) {
-        let Some(free_bytes) = self.control().map(|control| control.home().shard.headroom.local_free_bytes()) else {
+        let Some(free_bytes) = self.control().map(|control| control.home().shard.limits.headroom.local_free_bytes())
+        else {
             return;
         };
         let is_grown = |connection: &BackendConnection| match connection {

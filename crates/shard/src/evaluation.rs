@@ -84,7 +84,7 @@ pub(crate) fn evaluate(
 ) -> Option<Evaluated> {
     LeaderEngine::with(shard, sealed.term, was_applied, |engine| {
         if sealed.evaluation == Some(EvaluationKind::Manifests) {
-            let entry = libraries::with_manifests(&sealed.payload, &shard.data.read().scripts.functions);
+            let entry = libraries::with_manifests(&sealed.payload, &shard.data.blocking().read().scripts.functions);
             return Some(Evaluated { entry: entry.unwrap_or_else(|| sealed.payload.clone()), ..Evaluated::default() });
         }
         evaluate_in(shard, clock, engine, last_accepted, sealed)
@@ -103,7 +103,7 @@ fn evaluate_in(
     let (header, mut reader) = Reader::open(&sealed.payload, &mut ranges).expect(STAGED);
     last_accepted.accept(sealed.term, header.sequence).then_some(())?;
     let interest = shard.interest();
-    let data = shard.data.read();
+    let data = shard.data.blocking().read();
     engine.follow(&data.scripts.functions);
     let now_ms = header.now_ms.max(data.clock_ms());
     let is_dry_run = sealed.evaluation == Some(EvaluationKind::DryRun);
@@ -237,7 +237,7 @@ impl Evaluation<'_> {
             for left in (0..run.ops).rev() {
                 while let Some(Op::Blocked(id)) = ops.next_if(|op| matches!(op, Op::Blocked(_))) {
                     // The command is gone only if the batch has timed out.
-                    self.client = self.shard.with_blocked(|blocked| {
+                    self.client = self.shard.blocked.with(|blocked| {
                         blocked.get(id).map(|command| Client::of_blocked(command.route, command.protocol))
                     })?;
                     self.evaluate_item(reader, false, false);

@@ -106,7 +106,7 @@ impl Importer {
 
     /// Resumes the shard's unfinished import; `None` if there is none. `id` is a random number.
     pub async fn resume(replica: Arc<Replica>, clock: DynClock, id: u64) -> Option<Self> {
-        let present = replica.shard.read_data().await.import.clone()?;
+        let present = replica.shard.data.read().await.import.clone()?;
         let last = Import { id, after: present.id, ..present };
         Some(Self { replica, clock, last, proposed: None, commands: Vec::new(), indexes: Vec::new() })
     }
@@ -130,7 +130,7 @@ impl Importer {
     pub async fn set_functions(&mut self, functions: &mut Functions) -> Result<(), ImportStopped> {
         self.applied().await?;
         let shard = &self.replica.shard;
-        functions.version = shard.read_data().await.functions_version() + 1;
+        functions.version = shard.data.read().await.functions_version() + 1;
         shard.propose_functions(functions.version, &functions.payload, self.clock.monotonic_ns());
         let has_them = |data: &Data| (data.functions_version() >= functions.version).then_some(());
         wait(&self.replica, PROPOSE_AGAIN_AFTER, has_them).await
@@ -181,7 +181,8 @@ impl Importer {
         }
         self.last.after = self.last.id;
         let entry = (self.last.id, self.last.number);
-        let Some(failure) = self.replica.shard.imported.failure.lock().take_if(|failure| failure.entry == entry) else {
+        let Some(failure) = self.replica.shard.applied.import.failure.lock().take_if(|failure| failure.entry == entry)
+        else {
             return Ok(());
         };
         Err(ImportStopped::Refused(proposed.indexes[failure.index as usize], failure.error))
@@ -192,10 +193,10 @@ impl Importer {
 async fn wait<T>(replica: &Replica, timeout: Duration, known: impl Fn(&Data) -> Option<T>) -> Result<T, ImportStopped> {
     let until = tokio::time::Instant::now() + timeout;
     loop {
-        let advanced = replica.shard.advanced.notified();
+        let advanced = replica.shard.applied.advanced();
         tokio::pin!(advanced);
         advanced.as_mut().enable();
-        if let Some(known) = known(&*replica.shard.read_data().await) {
+        if let Some(known) = known(&*replica.shard.data.read().await) {
             return Ok(known);
         }
         if !replica.leads() || tokio::time::Instant::now() >= until {

@@ -116,9 +116,10 @@ pub use shard::refusals::{
 };
 pub use shard::reply_limit::{REPLY_BYTES_MIN, REPLY_DROPPED};
 pub use shard::{
-    AWAIT_MAX_NS, AddOutcome, BatchOwner, COMMAND_BYTES_MAX, ClosingSlots, DiskReservation, EntryFormats, HOLD_MAX_NS,
-    ImportStatus, KeyCounts, KeysImport, LARGE_BYTES, MemoryReservation, STALLED_AFTER_NS, ServingState, Shard, Stall,
-    Summary, UnblockOutcome, Usage,
+    AWAIT_MAX_NS, AddOutcome, Applied, BatchOwner, Batches, BlockedTable, COMMAND_BYTES_MAX, ChangeOutputs,
+    ClosingSlots, DataLock, DiskReservation, EntryFormats, HOLD_MAX_NS, ImportStatus, KeyCounts, KeysImport,
+    LARGE_BYTES, Limits, LocalTransactions, MemoryReservation, Role, STALLED_AFTER_NS, ServingState, Shard, ShardStats,
+    SnapshotStatus, Stall, Summary, UnblockOutcome, Usage,
 };
 pub use slot_migration::export::{Chunk, Export, FrozenKeys};
 pub use slot_migration::held_slots::HeldSlots;

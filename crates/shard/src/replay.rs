@@ -112,7 +112,7 @@ impl Replay {
         let on_settings = Box::new(move |settings: &ShardSettings| *newest.lock() = settings.users.payload.clone());
         let replica = Replica::new(fence, inboxes, DynClock::new(clock), on_settings, Arc::default(), &workers)?;
         replica.begin(hash_key);
-        replica.shard.transaction_history.get_or_init(Mutex::default);
+        replica.shard.transactions.history.get_or_init(Mutex::default);
         Ok(Self { replica, users })
     }
 
@@ -144,7 +144,7 @@ impl Replay {
     pub async fn install<R: SnapshotReader>(&mut self, last: LogId, chunks: R) -> io::Result<()> {
         self.replica.machine.install(last, chunks).await?;
         let history = self.with_data(|data| TransactionHistory::of_snapshot(&data.transactions, data.clock_ms()));
-        *self.replica.shard.transaction_history.get_or_init(Mutex::default).lock() = history;
+        *self.replica.shard.transactions.history.get_or_init(Mutex::default).lock() = history;
         Ok(())
     }
 
@@ -160,7 +160,7 @@ impl Replay {
             owner: None,
         };
         self.replica.machine.apply(entries.into_iter().map(committed).collect()).await;
-        if self.replica.shard.applied_index() == last {
+        if self.replica.shard.applied.index() == last {
             return Ok(());
         }
         Err(io::Error::new(io::ErrorKind::InvalidData, format!("the entries up to {last} could not be run")))
@@ -168,7 +168,7 @@ impl Replay {
 
     /// Takes the steps of transactions across shards that have taken effect so far.
     pub fn take_transaction_history(&self) -> TransactionHistory {
-        std::mem::take(&mut *self.replica.shard.transaction_history.get_or_init(Mutex::default).lock())
+        std::mem::take(&mut *self.replica.shard.transactions.history.get_or_init(Mutex::default).lock())
     }
 
     /// Finishes the transactions that are still prepared. Call it after the last entry.
@@ -198,7 +198,7 @@ impl Replay {
         };
         entry::seal(&mut payload, header);
         // In a term of its own, the entry is next in sequence.
-        let id = LogId { term: u64::MAX, index: self.replica.shard.applied_index() + 1 };
+        let id = LogId { term: u64::MAX, index: self.replica.shard.applied.index() + 1 };
         self.apply(vec![(id, payload.into())]).await
     }
 
@@ -212,7 +212,7 @@ impl Replay {
 
     /// Calls `read` with the state of the shard.
     pub fn with_data<T>(&self, read: impl FnOnce(&Data) -> T) -> T {
-        read(&self.replica.shard.data.read())
+        read(&self.replica.shard.data.blocking().read())
     }
 
     /// The users that ACL SETUSER has created on a standalone server, in their stored form; empty if there are none.
@@ -231,7 +231,7 @@ impl Replay {
         let (mut shown, mut others) = (slots.clone(), SlotSet::all());
         shown.intersect_with(&arrived);
         others.subtract(slots);
-        let mut data = self.replica.shard.data.write();
+        let mut data = self.replica.shard.data.blocking().write();
         data.keyspace.begin_command();
         data.keyspace.reveal_importing(&shown);
         data.keyspace.drop_slots(&others);
@@ -251,7 +251,7 @@ impl Replay {
         about: Vec<(&'static str, String)>,
     ) -> io::Result<(u64, Option<Vec<u8>>)> {
         let contents = {
-            let data = self.replica.shard.data.read();
+            let data = self.replica.shard.data.blocking().read();
             FileContents::of(&data.keyspace, &data.scripts.functions.payload)
         };
         let field_ttls = if server == Some(FileServer::Redis) { FieldTtls::Redis } else { FieldTtls::Valkey };

@@ -118,7 +118,7 @@ impl Replica {
 
     /// Sets the hash function key of the keyspace. Call it before the Raft group is opened, while there is no data.
     pub fn begin(&self, hash_key: [u64; 2]) {
-        let mut data = self.shard.data.write();
+        let mut data = self.shard.data.blocking().write();
         data.keyspace = Keyspace::new(KeyspaceSettings::new(hash_key));
         data.publish_fence();
     }
@@ -141,7 +141,7 @@ impl Replica {
 
     /// Whether this replica leads and may serve clients.
     pub fn leads(&self) -> bool {
-        self.shard.serving_state() == ServingState::Leading
+        self.shard.role.serving_state() == ServingState::Leading
     }
 
     /// Whether the lease allows reads at this moment of the monotonic clock.
@@ -159,7 +159,7 @@ impl Replica {
     /// caller meanwhile.
     pub async fn wait_for_large_capacity(&self) {
         let is_writing_large = || self.group.get().is_some_and(Group::is_writing_large);
-        while self.leads() && (self.shard.has_large_in_flight() || is_writing_large()) {
+        while self.leads() && (self.shard.batches.has_large_in_flight() || is_writing_large()) {
             tokio::time::sleep(CAPACITY_POLL_INTERVAL).await;
         }
     }
@@ -203,7 +203,7 @@ impl Replica {
         // Count only entries that are applied and that this leader knows the member to hold. No later leader removes
         // those entries, so the record stays true.
         let held = matched.get(&member).copied().flatten().map_or(0, |id| id.index);
-        let index = index.min(held).min(self.shard.applied_index());
+        let index = index.min(held).min(self.shard.applied.index());
         let mut stored = self.stored.lock();
         stored.retain(|replica, _| matched.contains_key(replica));
         let known = stored.entry(member).or_default();
@@ -226,7 +226,7 @@ impl Replica {
     /// On the leader: the log index that each recently responsive node has reached, including this node.
     pub fn offsets(&self) -> Vec<(raft::NodeId, u64)> {
         let status = self.status.borrow();
-        let own = self.group.get().map(|group| (group.me().node, self.shard.applied_index()));
+        let own = self.group.get().map(|group| (group.me().node, self.shard.applied.index()));
         let heard = status.matched.iter().filter(|(id, _)| self.hears(**id));
         let others = heard.filter_map(|(id, at)| Some((status.member(*id)?.node, at.as_ref()?.index)));
         others.chain(own).collect()
@@ -247,8 +247,8 @@ impl Replica {
         let leader = self.status.borrow().leader.clone();
         let Some(leader) = leader else { return false };
         let Some(index) = ask(&leader, group.id()).await else { return false };
-        self.shard.applied_up_to(index).await;
-        self.shard.caught_up_with_leader();
+        self.shard.applied.reaches(index).await;
+        self.shard.role.caught_up_with_leader();
         true
     }
 
@@ -297,7 +297,7 @@ impl Replica {
 
     /// Waits until no sealed batch is outstanding: each has its replies, or is held to be proposed again.
     async fn all_answered(&self) {
-        while !self.shard.is_all_answered() {
+        while !self.shard.batches.is_all_answered() {
             tokio::time::sleep(ANSWERS_POLL_INTERVAL).await;
         }
     }
@@ -385,10 +385,10 @@ impl Replica {
         } else {
             ServingState::Leaderless
         };
-        if serving_state != self.shard.serving_state() {
+        if serving_state != self.shard.role.serving_state() {
             tracing::info!(?serving_state, term = status.term, "role in the shard's group");
             if leads {
-                self.shard.raise_clock(self.shard.clock_ms.load(Ordering::Acquire));
+                self.shard.raise_clock(self.shard.applied.clock_ms());
             }
         }
         let begins = leads && !self.leads();
@@ -396,11 +396,10 @@ impl Replica {
         self.shard.set_serving_state(serving_state);
         if status.snapshot != self.status.borrow().snapshot {
             self.snapshot_ms.store(wall_ms, Ordering::Relaxed);
-            self.shard.saved_revision.store(self.shard.frozen_revision.load(Ordering::Relaxed), Ordering::Relaxed);
         }
         let before = self.status.send_replace(status.clone());
         if status.leader.is_some() && (status.term, &status.leader) != (before.term, &before.leader) {
-            self.shard.stats.leader_changes.fetch_add(1, Ordering::Relaxed);
+            self.shard.stats.node.leader_changes.fetch_add(1, Ordering::Relaxed);
         }
         begins
     }

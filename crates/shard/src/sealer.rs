@@ -49,7 +49,7 @@ pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, g
                 }
                 false
             }
-            () = replica.shard.due.notified() => false,
+            () = replica.shard.batches.due.notified() => false,
             () = tokio::time::sleep_until(ticked + until_tick) => true,
         };
         let now_ns = node.clock().monotonic_ns();
@@ -66,17 +66,15 @@ pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, g
                 disk_faults.check(&node, &replica, &group);
                 replica.check_warm(&group);
                 node.check_memory();
-                replica.shard.memory.set_effort(node.eviction_effort());
-                replica.shard.backlog.set_retained_bytes(node.backlog_bytes());
+                replica.shard.limits.memory.set_effort(node.eviction_effort());
+                replica.shard.changes.backlog.set_retained_bytes(node.backlog_bytes());
                 step_down_if_clock_is_wrong(&node, &replica);
             }
         }
         disk::measure(&*node, &replica.shard, &group);
         let quiet = now_ns.saturating_sub(proposed_at_ns) >= TICK.as_nanos() as u64;
-        let evicts = replica.leads() && replica.shard.memory.wants_eviction();
-        // This runs for every batch, and a load is cheaper than a swap.
-        let flag = &replica.shard.wants_tick;
-        let wants_tick = flag.load(Ordering::Relaxed) && flag.swap(false, Ordering::Relaxed);
+        let evicts = replica.leads() && replica.shard.limits.memory.wants_eviction();
+        let wants_tick = replica.shard.batches.take_tick();
         let needs_entry = evicts || wants_tick || tick && quiet && has_expired(&*node, &replica);
         if propose_due(&*node, &replica, &group, needs_entry, &mut evaluation) {
             proposed_at_ns = now_ns;
@@ -103,7 +101,7 @@ fn propose_due(
             wall_us: node.clock().wall_us(),
             seed: node.random().next_u64(),
             tick: std::mem::take(&mut tick),
-            is_expiry_behind: replica.shard.is_removal_behind(node.time_ms()),
+            is_expiry_behind: replica.shard.applied.is_removal_behind(node.time_ms()),
         };
         let Some(sealed) = replica.shard.seal(context) else { return proposed };
         if sealed.evaluation.is_some() {
@@ -133,8 +131,8 @@ fn step_down_if_clock_is_wrong<H: ReplicaHost>(node: &Arc<H>, replica: &Arc<Repl
 /// Whether the sealer needs its short timer: a reply may time out, a key may expire, or an eviction may become
 /// necessary. Also true while entries are in flight, because one of them may set the first TTL.
 fn may_be_due(replica: &Replica) -> bool {
-    let has_ttls = replica.shard.next_expiry_ms.load(Ordering::Relaxed) != u64::MAX;
-    let evicts = replica.shard.memory.wants_eviction();
+    let has_ttls = replica.shard.applied.next_expiry_ms() != u64::MAX;
+    let evicts = replica.shard.limits.memory.wants_eviction();
     !replica.shard.is_idle() || (replica.leads() && (has_ttls || evicts)) || lease::is_relied_on(replica)
 }
 
@@ -142,6 +140,6 @@ fn may_be_due(replica: &Replica) -> bool {
 /// drops the parts of a batch whose last entry Raft has rejected.
 fn has_expired(node: &impl ReplicaHost, replica: &Replica) -> bool {
     let shard = &replica.shard;
-    let next_ms = shard.next_expiry_ms.load(Ordering::Relaxed).min(shard.reply_table.lock().next_expiry_ms());
-    replica.leads() && (next_ms <= node.time_ms() || shard.has_pending_parts.load(Ordering::Relaxed))
+    let next_ms = shard.applied.next_expiry_ms().min(shard.reply_table.lock().next_expiry_ms());
+    replica.leads() && (next_ms <= node.time_ms() || shard.applied.has_pending_parts.load(Ordering::Relaxed))
 }

@@ -99,17 +99,17 @@ impl StateMachine {
     ) -> (Self, impl Future<Output = ()>, impl Future<Output = ()>) {
         let (jobs, mut queue) = mpsc::channel(JOBS_MAX);
         let (garbage, mut garbage_queue) = mpsc::channel(GARBAGE_MAX);
-        let has_pending_parts = Arc::clone(&shard.has_pending_parts);
+        let has_pending_parts = Arc::clone(&shard.applied.has_pending_parts);
         let freed_for = Arc::clone(&shard);
         let freeing = async move {
             while let Some(Garbage { what, objects }) = garbage_queue.recv().await {
                 drop(what);
-                freed_for.freeing.fetch_sub(objects, Ordering::Relaxed);
-                freed_for.freed.fetch_add(objects, Ordering::Relaxed);
+                freed_for.stats.freeing.fetch_sub(objects, Ordering::Relaxed);
+                freed_for.stats.freed.fetch_add(objects, Ordering::Relaxed);
             }
         };
-        let (encoder, encoding) = snapshot::encoder(Arc::clone(&shard.stats.memory));
-        let (digester, digesting) = Digester::new(Arc::clone(&shard.checks), Arc::clone(&shard.stats.memory));
+        let (encoder, encoding) = snapshot::encoder(Arc::clone(&shard.stats.node.memory));
+        let (digester, digesting) = Digester::new(Arc::clone(&shard.checks), Arc::clone(&shard.stats.node.memory));
         let reclaiming = async move {
             tokio::join!(freeing, encoding, digesting);
         };

@@ -35,7 +35,7 @@ struct Comparison<'a> {
 
 /// Runs a check. It leaves no result if the replica loses its leadership.
 pub(super) async fn run(node: &ControlPlane, replica: &Replica, group: &Group) {
-    let (checks, before) = (&replica.shard.checks, replica.shard.applied_index());
+    let (checks, before) = (&replica.shard.checks, replica.shard.applied.index());
     replica.shard.propose_check(None, node.clock.monotonic_ns());
     if !until_applied(replica, || checks.newest_id() > before).await {
         return;
@@ -123,7 +123,7 @@ impl Comparison<'_> {
             _ => Vec::new(),
         };
         let (of_keys, others) = buckets.split_at(buckets.partition_point(|bucket| *bucket < KEY_BUCKETS));
-        let keys_per_bucket = (self.replica.shard.summary().key_count() / KEY_BUCKETS) as u64 + 1;
+        let keys_per_bucket = (self.replica.shard.applied.summary().key_count() / KEY_BUCKETS) as u64 + 1;
         let count = (KEYS_LISTED / keys_per_bucket).clamp(1, BUCKETS_LISTED_MAX) as usize;
         let listed = CheckQuery::Keys(of_keys.iter().take(count).map(|bucket| *bucket as u16).collect());
         let keys: BTreeSet<_> = match &self.collect(&both, &listed).await[..] {

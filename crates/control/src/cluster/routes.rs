@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use config::Member;
 use shard::Replica;
@@ -88,7 +87,7 @@ impl Routes {
         let mut served: Vec<_> = led.map(|(_, replica)| Arc::clone(replica)).collect();
         // Hide an empty home shard if the node serves other shards.
         if served.len() > 1 {
-            served.retain(|replica| replica.shard.serves_any.load(Ordering::Relaxed));
+            served.retain(|replica| replica.shard.applied.serves_any());
         }
         if served.is_empty() {
             served.extend(self.home.and_then(|home| self.replicas.get(&home)).cloned());

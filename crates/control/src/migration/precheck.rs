@@ -72,7 +72,7 @@ impl ControlPlane {
         }
         match request {
             Request::SlotBytes(_, slots) => {
-                let data = replica.shard.read_data_unless_script().await;
+                let data = replica.shard.data.read_unless_script().await;
                 Answer::Index(slots.parse().ok().zip(data).map_or(0, |(slots, data)| data.least_bytes_of(&slots)))
             }
             Request::CheckCapacity(_, bytes) => {

@@ -171,12 +171,12 @@ impl ControlPlane {
         }
         // A new shard must have the hash key (seed) for its hash tables before it takes any data.
         let has_key =
-            replica.shard.read_data_within(APPLIED_WITHIN).await.is_some_and(|data| data.settings().hash_key != [0; 2]);
+            replica.shard.data.read_within(APPLIED_WITHIN).await.is_some_and(|data| data.settings().hash_key != [0; 2]);
         if !has_key || !replica.shard.formats.allows(SLOT_MIGRATION_FORMAT) {
             return Answer::NotNow;
         }
         let (number, term, chunk) = (import.head.number, import.head.term, import.head.chunk);
-        let next = || replica.shard.try_read_data().map(|data| data.migrations.next_chunk(number, term));
+        let next = || replica.shard.data.try_read().map(|data| data.migrations.next_chunk(number, term));
         match next() {
             Some(Err(why)) => return Answer::Refused(why.to_owned()),
             Some(Ok(next)) if next > chunk => return Answer::Index(next),

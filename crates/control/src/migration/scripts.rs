@@ -55,7 +55,7 @@ impl ControlPlane {
         let Some(mut missing) = decode(chunk) else {
             return Answer::Refused("scripts that this version cannot read".to_owned());
         };
-        match replica.shard.read_data_within(within).await {
+        match replica.shard.data.read_within(within).await {
             Some(data) => data.scripts.table.loaded().for_each(|script| drop(missing.take(script))),
             None => return Answer::NotNow,
         }

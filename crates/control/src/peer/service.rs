@@ -60,7 +60,7 @@ async fn read_index(node: &ControlPlane, group: GroupId) -> Answer {
     };
     let Some(group) = replica.group() else { return Answer::Refused("the group is not open yet".to_owned()) };
     match group.read_barrier().await {
-        Ok(()) => Answer::Index(replica.shard.applied_index()),
+        Ok(()) => Answer::Index(replica.shard.applied.index()),
         Err(why) => Answer::Refused(why.to_string()),
     }
 }

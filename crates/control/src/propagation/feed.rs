@@ -33,7 +33,7 @@ pub(crate) async fn fork_at_cold_start(node: Arc<ControlPlane>, replica: Arc<Rep
     let mut status = group.status();
     let follows = |status: &Status| status.leader.as_ref().is_some_and(|leader| leader.replica != group.me().replica);
     let first = status.wait_for(|status| status.ready || follows(status) || status.stopped.is_some()).await;
-    let (is_cold_start, backlog) = (first.is_ok_and(|status| status.ready), replica.shard.backlog.state());
+    let (is_cold_start, backlog) = (first.is_ok_and(|status| status.ready), replica.shard.changes.backlog.state());
     if !is_cold_start || backlog.id.is_none() {
         return;
     }
@@ -50,7 +50,7 @@ impl ControlPlane {
     /// restarts the feed.
     pub fn trusts_feed(&self, replica: &Replica) -> bool {
         let Some(group) = replica.group().map(Group::id) else { return false };
-        !self.propagation.feed_restarts.is_pending(group, || replica.shard.backlog.state().id)
+        !self.propagation.feed_restarts.is_pending(group, || replica.shard.changes.backlog.state().id)
     }
 
     /// Reports that the change feed of this replica has a consumer. Starts the feed if there is none.
@@ -99,7 +99,7 @@ impl ControlPlane {
         }
         let now_ns = self.clock.monotonic_ns();
         // Check again, and avoid duplicate proposals: several consumers may report before the first entry is applied.
-        if (renewed.is_some() || self.is_feed_due(replica)) && replica.shard.backlog.may_propose(now_ns) {
+        if (renewed.is_some() || self.is_feed_due(replica)) && replica.shard.changes.backlog.may_propose(now_ns) {
             let retention_ms = self.config.current().feed.backlog_ttl_seconds.saturating_mul(1000);
             let (change, id) = match renewed {
                 Some((_, id)) if !replica.shard.formats.allows(FEED_FORK_FORMAT) => (FeedChange::Restart, id),
@@ -119,7 +119,7 @@ impl ControlPlane {
     /// Whether a feed entry must be proposed: the shard has no feed yet, or the feed's last PING is too old.
     fn is_feed_due(&self, replica: &Replica) -> bool {
         // A slow command may hold the data lock for a while.
-        let Some(data) = replica.shard.try_read_data() else { return false };
+        let Some(data) = replica.shard.data.try_read() else { return false };
         let every_ms = self.config.current().feed.ping_seconds.saturating_mul(1000);
         data.feed.as_ref().is_none_or(|feed| self.time_ms() >= feed.read_ms.saturating_add(every_ms))
     }

@@ -127,7 +127,7 @@ impl ControlPlane {
     /// The version of the functions that a shard has applied, if this node leads it.
     pub(crate) fn functions_version(&self, group: GroupId) -> Option<u64> {
         let replica = self.replica_of(group).filter(|replica| replica.leads())?;
-        Some(replica.shard.functions_version())
+        Some(replica.shard.applied.functions_version())
     }
 }
 
@@ -145,7 +145,7 @@ impl FunctionsProposer {
     /// Proposes the functions of the topology, if they are newer than those of the shard.
     pub(crate) async fn maybe_propose(&mut self, node: &ControlPlane, replica: &Replica, functions: &Functions) {
         let (now_ns, next) = (node.clock.monotonic_ns(), (replica.status().term, functions.version));
-        let has_older = || replica.shard.functions_version() < functions.version;
+        let has_older = || replica.shard.applied.functions_version() < functions.version;
         if !self.is_due(next, now_ns) || !has_older() {
             return;
         }

@@ -30,7 +30,7 @@ impl ControlPlane {
             return upstream.modules.read().clone();
         }
         let Some(topology) = self.cluster.as_ref().and_then(Cluster::topology) else {
-            return self.home().shard.modules();
+            return self.home().shard.applied.modules();
         };
         let (functions, mut parsed) = (topology.functions(), self.propagation.parsed_modules.lock());
         if !Arc::ptr_eq(&parsed.0, &functions.payload) {
@@ -44,7 +44,7 @@ impl ControlPlane {
     /// the polls of those that are behind.
     pub(crate) fn oldest_modules_version(&self) -> u64 {
         let own = self.versioned_modules().0;
-        self.downstream.update_modules(own).min(self.home().shard.modules().0)
+        self.downstream.update_modules(own).min(self.home().shard.applied.modules().0)
     }
 
     /// Waits until every node knows the modules of this version of the functions. Gives up after 2 s, and does not wait

@@ -128,7 +128,7 @@ pub(crate) fn last_acknowledged(node: &ControlPlane, group: GroupId, replica: Re
             // Give the replica an entry to acknowledge, even if no client writes. The other voters can then detect any
             // copy of its directory that predates this start.
             if of.leads() {
-                of.shard.propose_tick();
+                of.shard.batches.propose_tick();
             }
             of.group().filter(|open| open.id() == group).and_then(|open| of_leader(open).find_map(upto))
         }

@@ -145,7 +145,7 @@ pub(super) async fn settle_migrations(reconciler: Reconciler, shard: ShardId, re
         if topology.as_ref().is_some_and(is_drained) && replica.shard.reply_table_usage().1 > 0 {
             continue;
         }
-        let version = replica.shard.summary().fence.version().unwrap_or(0);
+        let version = replica.shard.applied.summary().fence.version().unwrap_or(0);
         let settled = unsettled.iter().filter(|known| known.phase_version <= version);
         let numbers: Vec<u64> = settled.map(|known| known.number).collect();
         if !numbers.is_empty() {
@@ -179,7 +179,7 @@ pub(super) fn lost_outcomes(
         .recoveries()
         .find(|(group, recovery)| *group == topology::Group::Meta && is_behind(replica, recovery.version));
     let Some((_, recovery)) = recovery else { return Some(Vec::new()) };
-    let mut outcomes = forgotten_outcomes(&*replica.shard.try_read_data()?, topology, shard);
+    let mut outcomes = forgotten_outcomes(&*replica.shard.data.try_read()?, topology, shard);
     outcomes.retain(|(number, _)| *number < recovery.version);
     Some(outcomes)
 }
@@ -197,7 +197,7 @@ pub(super) fn forgotten_outcomes(
 }
 
 fn is_behind(replica: &Replica, version: u64) -> bool {
-    replica.shard.summary().fence.version().is_some_and(|known| known < version)
+    replica.shard.applied.summary().fence.version().is_some_and(|known| known < version)
 }
 
 /// Whether all members of the shard read the entry format for slot migrations.
@@ -346,7 +346,7 @@ impl MigrationDriver {
 
     /// Whether the shard's log allows a new copy of the keys.
     async fn may_begin_copy(&self) -> bool {
-        self.replica.shard.read_data().await.may_begin_copy(self.known.number)
+        self.replica.shard.data.read().await.may_begin_copy(self.known.number)
     }
 
     /// If the target has no slots yet, waits until the target has its voters.
@@ -371,7 +371,7 @@ impl MigrationDriver {
     }
 
     fn key_count(&self) -> usize {
-        self.replica.shard.try_read_data().map_or(usize::MAX, |data| data.keys_of(&self.known.slots))
+        self.replica.shard.data.try_read().map_or(usize::MAX, |data| data.keys_of(&self.known.slots))
     }
 
     /// Runs one copy round: sends everything that has changed since the previous round. `silent_max` is how long the
@@ -380,7 +380,7 @@ impl MigrationDriver {
         let now = loop {
             match self.replica.shard.freeze() {
                 Some(now) => break now,
-                None => drop(self.replica.shard.read_data().await),
+                None => drop(self.replica.shard.data.read().await),
             }
         };
         let export = Export::new(self.known.slots.clone(), copy.earlier.replace(now.clone()), now.clone());
@@ -470,7 +470,7 @@ impl MigrationDriver {
     /// Sends the scripts of SCRIPT LOAD to the target, except those in `earlier`, and updates `earlier`. Gives up at the
     /// first chunk that the target does not take.
     async fn send_scripts(&self, earlier: &mut BTreeSet<Bytes>) {
-        let loaded: BTreeSet<Bytes> = self.replica.shard.read_data().await.scripts.table.loaded().cloned().collect();
+        let loaded: BTreeSet<Bytes> = self.replica.shard.data.read().await.scripts.table.loaded().cloned().collect();
         let (mut left, group) = (loaded.difference(earlier).cloned().collect(), GroupId(self.known.target.shard.0));
         *earlier = loaded;
         while let Some(chunk) = scripts::next_chunk(&mut left) {

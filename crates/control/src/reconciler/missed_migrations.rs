@@ -29,7 +29,7 @@ pub(super) async fn end_missed_migrations(reconciler: &Reconciler, shard: ShardI
     while let Some(topology) = cluster.topology().filter(|topology| is_recovering(topology)) {
         let is_stopped = replica.group().is_none_or(|group| group.status().borrow().stopped.is_some());
         let Some(mut desired) = slots_of(&topology, shard).filter(|_| !is_stopped) else { return };
-        let found = replica.shard.try_read_data().filter(|_| replica.leads()).map(|data| {
+        let found = replica.shard.data.try_read().filter(|_| replica.leads()).map(|data| {
             let is_behind = data.fence.version() < Some(desired.version);
             (is_behind, departed_slots(&data, &topology, shard), forgotten_outcomes(&data, &topology, shard))
         });

@@ -24,7 +24,7 @@ pub(super) async fn reconcile_shard(reconciler: Reconciler, shard: ShardId, repl
         // A follower records this too, because it admits writes as soon as it leads.
         cluster
             .topology()
-            .inspect(|topology| replica.shard.headroom.record_sharers(topology.shards_per_node_max(shard)));
+            .inspect(|topology| replica.shard.limits.headroom.record_sharers(topology.shards_per_node_max(shard)));
         if reconciler.node.is_interim_leader(group.id()) {
             change_members_as_interim(&reconciler, shard, &replica, &group).await;
         }
@@ -92,7 +92,7 @@ fn fence(
     let desired = known.fence();
     let (version, keyless) = {
         // If a slow command holds the data lock, leave this to the next check.
-        let Some(data) = replica.shard.try_read_data() else { return };
+        let Some(data) = replica.shard.data.try_read() else { return };
         (data.fence.version().unwrap_or(u64::MAX), data.settings().hash_key == [0; 2])
     };
     if keyless {
@@ -108,12 +108,12 @@ fn fence(
         return;
     }
     for closing in known.closing.iter().filter(|closing| version >= closing.number) {
-        let Some(data) = replica.shard.try_read_data() else { return };
+        let Some(data) = replica.shard.data.try_read() else { return };
         let kept = data.keyspace.occupied_of(&closing.slots);
         changes.push(Change::SlotsClosed { shard, number: closing.number, kept });
     }
     if !known.kept.is_empty() {
-        let Some(data) = replica.shard.try_read_data() else { return };
+        let Some(data) = replica.shard.data.try_read() else { return };
         let mut gone = known.kept.clone();
         gone.subtract(&data.keyspace.occupied_of(&known.kept));
         if !gone.is_empty() {

@@ -71,7 +71,7 @@ pub(super) async fn watch(reconciler: Reconciler, shard: ShardId, replica: Arc<R
                     drop(tokio::time::timeout(promotion::CHECK_EVERY, status.changed()).await);
                 }
                 // Watch the routes too: if a hidden leader ends up announcing itself, only the routes change.
-                None if replica.shard.serving_state() == ServingState::Awaiting => tokio::select! {
+                None if replica.shard.role.serving_state() == ServingState::Awaiting => tokio::select! {
                     biased;
                     _ = status.changed() => (),
                     _ = route_changes.changed() => (),

@@ -4,7 +4,6 @@
 //! The requests go out with each round of failover/profile_exchange.rs. A voter sets no limit if it is unreachable, or
 //! if it runs an earlier version, which refuses the request.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft::{GroupId, Member};
@@ -22,12 +21,12 @@ const TIGHT_BYTES: u64 = 256 << 20;
 pub(crate) fn answer(node: &ControlPlane, group: GroupId) -> Answer {
     let replica = node.replica_of(group).filter(|replica| replica.group().is_some_and(|open| open.id() == group));
     replica.map_or(Answer::NotNow, |replica| {
-        if replica.shard.headroom.local_free_bytes() < TIGHT_BYTES {
+        if replica.shard.limits.headroom.local_free_bytes() < TIGHT_BYTES {
             node.resources.stats.memory.measure();
         }
         Answer::Health {
-            capacity_bytes: replica.shard.headroom.local_capacity_bytes(),
-            data_bytes: replica.shard.data_bytes.load(Ordering::Relaxed),
+            capacity_bytes: replica.shard.limits.headroom.local_capacity_bytes(),
+            data_bytes: replica.shard.applied.data_bytes(),
             report: VoterReport {
                 is_fit: replica.is_fit_to_lead(),
                 unreached_count: node.unreached_follower_count(&replica).try_into().unwrap_or(u8::MAX),
@@ -54,7 +53,7 @@ pub(crate) async fn poll(node: &ControlPlane, transport: &PeerTransport, timeout
 }
 
 async fn poll_voters(replica: &Replica, transport: &PeerTransport, timeout: Duration) -> bool {
-    let headroom = &replica.shard.headroom;
+    let headroom = &replica.shard.limits.headroom;
     let status = replica.status();
     let is_needed = || headroom.local_free_bytes() != u64::MAX || !replica.can_write();
     let Some(group) = replica.group().filter(|_| status.leads() && is_needed()) else {

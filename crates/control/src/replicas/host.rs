@@ -1,7 +1,6 @@
 //! What a replica sees of its node: the clock, the random source, the disk, the other replicas and the configuration.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use platform::{DiskSpace, DynClock, Random};
 use raft::{GroupId, Member};
@@ -46,7 +45,7 @@ impl ReplicaHost for ControlPlane {
 
     fn check_memory(&self) {
         self.resources.stats.memory.measure();
-        let bytes = |replica: Arc<Replica>| replica.shard.data_bytes.load(Ordering::Relaxed);
+        let bytes = |replica: Arc<Replica>| replica.shard.applied.data_bytes();
         (self.resources.record_data_bytes)(self.replicas().into_iter().map(bytes).sum());
     }
 

@@ -2,7 +2,6 @@
 //! steps, and transfers leadership when the node stops.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use config::ShardSettings;
@@ -29,7 +28,7 @@ impl ControlPlane {
     fn propose_configured_settings(&self, replica: &Replica) {
         let has_peers = self.is_peered() && !(sole_voter::is_alone(self) && self.other_nodes().is_empty());
         let is_single = self.process.member_index.is_none() && !has_peers && self.cluster.is_none();
-        let is_empty = replica.shard.revision.load(Ordering::Relaxed) == 0;
+        let is_empty = replica.shard.applied.revision() == 0;
         let stored = self.propagation.applied_settings.stored(replica);
         let defaults = ShardSettings::default().to_pairs();
         let is_new = match &stored {
@@ -70,7 +69,7 @@ impl ControlPlane {
         // Outside of a cluster, start to serve clients once a leader is known. A cluster node starts earlier, as soon
         // as it knows where to redirect them.
         if self.cluster.is_none()
-            && (replica.shard.serving_state() != ServingState::Leaderless || interim.is_some() && status.ready)
+            && (replica.shard.role.serving_state() != ServingState::Leaderless || interim.is_some() && status.ready)
         {
             self.answer_clients();
         }

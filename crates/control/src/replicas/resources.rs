@@ -63,7 +63,7 @@ impl ReplicaResources {
         let (inboxes, stats) = (Arc::clone(&self.inboxes), Arc::clone(&self.stats));
         let replica = Replica::new(fence, inboxes, clock.clone(), on_settings, stats, &self.workers)?;
         let database_count = u8::try_from(config.current().database_count()).expect("there are 16 databases");
-        replica.shard.open_databases.store(database_count, Ordering::Relaxed);
+        replica.shard.batches.open_databases.store(database_count, Ordering::Relaxed);
         applied.track(&replica, copy);
         Ok(replica)
     }

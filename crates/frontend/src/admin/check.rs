@@ -42,13 +42,13 @@ fn requested_after(request: &CheckRequest, shard: &str) -> Option<u64> {
 pub(super) fn of_led_shards(node: &Service, request: &CheckRequest) -> CheckResult {
     let of_replica = |replica: &Arc<Replica>| {
         let shard = replica.group().filter(|_| replica.leads() && replica.is_in_touch())?.id().to_string();
-        let applied = replica.shard.applied_index();
+        let applied = replica.shard.applied.index();
         let after = requested_after(request, &shard).map_or(applied, |after| after.min(applied));
         let status = replica.status();
         let mut check = ShardCheck {
             shard,
             after,
-            total_keys: replica.shard.summary().key_count() as u64,
+            total_keys: replica.shard.applied.summary().key_count() as u64,
             replicas: u32::try_from(status.voters.len() + status.learners.len()).unwrap_or(u32::MAX),
             ..ShardCheck::default()
         };
@@ -56,7 +56,7 @@ pub(super) fn of_led_shards(node: &Service, request: &CheckRequest) -> CheckResu
             Ok(Some(report)) => {
                 check.is_done = report.is_done;
                 check.done_keys = if report.is_done { check.total_keys } else { report.progress.done_keys };
-                if !report.is_done && replica.shard.disk.is_full() {
+                if !report.is_done && replica.shard.limits.disk.is_full() {
                     "the disk of its master is full".clone_into(&mut check.obstacle);
                 }
                 check.findings = report.findings.into_iter().map(|found| finding(node, found)).collect();

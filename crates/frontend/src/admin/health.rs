@@ -217,7 +217,7 @@ pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
 /// Whether a replica could not take over now, or would not after a restart.
 pub(super) fn is_impaired(group: &Group, replica: Option<&Arc<Replica>>) -> bool {
     let cannot_serve = |replica: &Arc<Replica>| {
-        replica.shard.disk.is_full() || replica.shard.checks.is_fenced() || replica.is_building_indexes()
+        replica.shard.limits.disk.is_full() || replica.shard.checks.is_fenced() || replica.is_building_indexes()
     };
     group.disk_fault().is_some() || replica.is_some_and(cannot_serve)
 }
@@ -235,8 +235,8 @@ pub(crate) fn damage(node: &Service) -> Option<String> {
 pub(crate) fn is_out_of_memory(replica: &Replica) -> bool {
     let shard = &replica.shard;
     replica.leads()
-        && shard.serves_any.load(Ordering::Relaxed)
-        && (shard.memory.is_full() || shard.headroom.voter_free_bytes() < HEADROOM_BYTES_MIN)
+        && shard.applied.serves_any()
+        && (shard.limits.memory.is_full() || shard.limits.headroom.voter_free_bytes() < HEADROOM_BYTES_MIN)
 }
 
 /// The server that REPLICAOF names, and why the link to it is down.
@@ -313,7 +313,7 @@ fn of_availability(node: &Service, replica: &Arc<Replica>) -> Option<Problem> {
             "start the other nodes; if they are lost, promote it with REPLICAOF NO ONE or CLUSTER FAILOVER FORCE";
         Problem { is_outage: true, ..problem("leader", text, advice) }
     } else {
-        let (_, why) = needed_nodes(node, replica).filter(|_| replica.shard.serves_any.load(Ordering::Relaxed))?;
+        let (_, why) = needed_nodes(node, replica).filter(|_| replica.shard.applied.serves_any())?;
         let role = if replica.leads() { "leads" } else { "has a replica of" };
         let text = format!("{role} shard {}, which one failure would stop: {why}", short_id(&id));
         Problem { allows_restart: true, ..problem("member", text, "change that setting, or add a replica") }
@@ -341,7 +341,7 @@ fn of_replica(replica: &Arc<Replica>) -> Option<Problem> {
         };
         problem("damage", format!("has a copy of shard {shard} that differs from {reference}"), advice)
     } else if is_out_of_memory(replica) {
-        let (limit, advice) = match replica.shard.memory.is_full() {
+        let (limit, advice) = match replica.shard.limits.memory.is_full() {
             true => ("maxmemory", "delete keys, raise maxmemory, or choose a maxmemory-policy that evicts"),
             false => (
                 "the memory limit of one of its nodes",

@@ -41,7 +41,7 @@ pub(super) async fn big(node: &Service, request: KeysRequest) -> Keys {
             if Instant::now() >= until {
                 return Keys { keys, gaps: vec![format!("{} seconds were not enough for all keys", request.seconds)] };
             }
-            if let Some(data) = replica.shard.read_data_within(until - Instant::now()).await {
+            if let Some(data) = replica.shard.data.read_within(until - Instant::now()).await {
                 cursor = scan(&data, database, cursor, &mut keys, request.count as usize);
                 database += usize::from(cursor == SCAN_DONE);
             }

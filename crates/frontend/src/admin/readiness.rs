@@ -31,7 +31,7 @@ fn stalled_slots(node: &Service) -> usize {
         Fence::All => usize::from(SLOT_COUNT),
         Fence::Slots(fenced) => fenced.slots.len(),
     };
-    stalled.map(|replica| slot_count(&replica.shard.summary().fence)).sum()
+    stalled.map(|replica| slot_count(&replica.shard.applied.summary().fence)).sum()
 }
 
 /// Checks that clients of this node get some data. The error says what the node waits for.

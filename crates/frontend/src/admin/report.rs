@@ -1,7 +1,6 @@
 //! What a node reports about itself for the admin API.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use admin_api::{
     Cluster, Histogram, Incident, Node, Process, RecentActivity, Replica, Setting, SettingList, Shard, Warning,
@@ -21,7 +20,7 @@ pub(super) const INCIDENTS_MAX: usize = 10;
 pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
     let (replicas, totals) = (node.control.replicas(), node.stats.totals());
     let lacks_replicas = |replica: &Arc<shard::Replica>| {
-        replica.shard.serves_any.load(Ordering::Relaxed) && node.good_replicas(replica) == GoodReplicas::TooFew
+        replica.shard.applied.serves_any() && node.good_replicas(replica) == GoodReplicas::TooFew
     };
     let warning = |config::Warning { directive, text, advice }| Warning {
         directive: directive.to_owned(),
@@ -45,7 +44,7 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
             .map(|(_, total)| total.microseconds())
             .sum(),
         disk_free_bytes: node.control.disk_space().map_or(0, |disk| disk.free_bytes),
-        is_disk_full: replicas.iter().any(|replica| replica.shard.disk.refuses_writes()),
+        is_disk_full: replicas.iter().any(|replica| replica.shard.limits.disk.refuses_writes()),
         damaged_replicas: u32::try_from(node.control.quarantined().len()).unwrap_or(u32::MAX),
         has_too_few_replicas: replicas.iter().any(lacks_replicas),
         latency: Some(latency(node)),
@@ -102,16 +101,16 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) ->
         is_in_touch: open
             .is_some_and(|replica| replica.is_in_touch() && !group.as_ref().is_some_and(awaits_first_commit))
             || meta.is_some_and(|meta| !meta.is_cut_off()),
-        applied_index: open.map_or(0, |replica| replica.shard.applied_index()),
+        applied_index: open.map_or(0, |replica| replica.shard.applied.index()),
         has_copy: copy.last.is_some(),
         last_term: copy.last.map_or(0, |last| last.term),
         last_index: copy.last.map_or(0, |last| last.index),
-        last_write_ms: open.map_or(0, |replica| replica.shard.log_clock_ms()),
+        last_write_ms: open.map_or(0, |replica| replica.shard.applied.clock_ms()),
         is_quarantined: copy.is_quarantined,
         is_withdrawn: copy.is_withdrawn,
         log_error: copy.error.unwrap_or_default(),
-        memory_bytes: open.map_or(0, |replica| replica.shard.memory.used_bytes()),
-        memory_limit_bytes: open.map_or(0, |replica| replica.shard.memory.limit_bytes()),
+        memory_bytes: open.map_or(0, |replica| replica.shard.limits.memory.used_bytes()),
+        memory_limit_bytes: open.map_or(0, |replica| replica.shard.limits.memory.limit_bytes()),
         stalled_seconds: stall.seconds,
         stalled_command: stall.command,
         stalled_client: stall.client,
@@ -129,7 +128,7 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) ->
         checked_ms: open.and_then(|replica| replica.shard.checks.record()).map_or(0, |record| record.time_ms),
         ..Replica::default()
     };
-    let keys = open.map_or(0, |replica| replica.shard.summary().key_count() as u64);
+    let keys = open.map_or(0, |replica| replica.shard.applied.summary().key_count() as u64);
     Shard { id: copy.group.to_string(), keys, replicas: vec![local], ..Shard::default() }
 }
 

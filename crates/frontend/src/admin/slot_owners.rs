@@ -57,7 +57,7 @@ pub(super) async fn plan(
 pub(super) async fn report(node: &Service) -> Vec<ReplicaSlots> {
     let mut all = Vec::new();
     for replica in node.control.replicas() {
-        let data = replica.shard.read_data().await;
+        let data = replica.shard.data.read().await;
         let Some((group, version)) = replica.group().zip(data.fence.version()) else { continue };
         let SlotOwnership { open: mut held, closed, arrived } = SlotOwnership::of(&data);
         held.union_with(&closed);

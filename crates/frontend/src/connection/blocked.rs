@@ -185,7 +185,7 @@ impl Connection {
         if self.route.is_backend {
             // The proxy client may have written through an earlier backend connection, or through an earlier leader.
             let replica = &self.session.replica;
-            self.session.replication.record_written(replica, replica.shard.applied_index());
+            self.session.replication.record_written(replica, replica.shard.applied.index());
         }
         let answer = match self.session.replication.copy_counter(&self.io.node, &self.session.replica, call) {
             Err(why) => Err(why),

@@ -140,7 +140,7 @@ impl Connection {
         let permit = self.copy_permit(stream).await?;
         let replica = node.control.home();
         let contents = loop {
-            if let Some(data) = replica.shard.read_data_within(FEED_START_POLL_EVERY).await {
+            if let Some(data) = replica.shard.data.read_within(FEED_START_POLL_EVERY).await {
                 let contents = || FileContents::of(&data.keyspace, &data.scripts.functions.payload);
                 break [contents(), contents()];
             }
@@ -164,7 +164,7 @@ impl Connection {
         let host = hostport::host(&self.session.client.address);
         let host = if call.announced.host.is_empty() { host.to_owned() } else { call.announced.host.clone() };
         let port = if call.announced.port.is_empty() { "0".to_owned() } else { call.announced.port.clone() };
-        let shown = node.replication.consumers.add((host, port), &replica.shard.backlog, node.clock.wall_ms());
+        let shown = node.replication.consumers.add((host, port), &replica.shard.changes.backlog, node.clock.wall_ms());
         let field_ttls = call.announced.field_ttls(&self.settings);
         let begin = self.begin_sync(call, field_ttls, &replica, stream).await?;
         let (feed, copy) = match begin {
@@ -244,10 +244,10 @@ impl Connection {
             && node.control.trusts_feed(replica)
         {
             loop {
-                if let Some(feed) = FeedConsumer::resume(&replica.shard.backlog, id, offset, field_ttls) {
+                if let Some(feed) = FeedConsumer::resume(&replica.shard.changes.backlog, id, offset, field_ttls) {
                     return Ok(SyncKind::Partial(feed));
                 }
-                let state = replica.shard.backlog.state();
+                let state = replica.shard.changes.backlog.state();
                 // A new leader, or a follower, may lack the last changes for a moment.
                 let is_ahead = state.id.as_deref() == Some(id) && offset > state.end;
                 if !is_ahead || Instant::now() >= until {
@@ -367,7 +367,7 @@ impl Connection {
     ) -> Result<(), FeedEnd> {
         let (shard, mut has_lost) = (Arc::clone(&feed_stream.replica.shard), false);
         loop {
-            let advanced = shard.backlog.advanced.notified();
+            let advanced = shard.changes.backlog.advanced.notified();
             tokio::pin!(advanced);
             advanced.as_mut().enable();
             if self.outgoing.is_empty() {

@@ -46,7 +46,7 @@ impl Connection {
                 return self.exchange.reply.error(format!("ERR {}", Refusal::FunctionsTooLarge));
             }
             if next.payload.len() > current.payload.len()
-                && !self.session.replica.shard.headroom.admits_metadata(next.payload.len())
+                && !self.session.replica.shard.limits.headroom.admits_metadata(next.payload.len())
             {
                 return self.exchange.reply.error(shard::NODE_OOM);
             }

@@ -11,7 +11,7 @@ impl Connection {
     pub(super) async fn wait_to_read(&mut self, keys: KeySet) {
         let replica = &self.session.replica;
         // A read that has lost its turn keeps its place.
-        let queue = &replica.shard.lock_queue;
+        let queue = &replica.shard.transactions.lock_queue;
         let claim =
             self.claim.take().filter(|claim| claim.is_on(queue, &keys)).unwrap_or_else(|| queue.queue_read(keys));
         if !wait_for_turn(&self.io.node, replica, &claim).await {

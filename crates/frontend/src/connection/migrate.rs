@@ -171,7 +171,7 @@ impl Connection {
     }
 
     async fn marks(&self, keys: &[Vec<u8>]) -> Vec<WatchMark> {
-        let data = self.session.replica.shard.read_data().await;
+        let data = self.session.replica.shard.data.read().await;
         let wall_ms = self.io.node.control.time_ms();
         let context = Context::of_read(self.session.context.database(), data.clock_ms(), wall_ms, 0);
         keys.iter().map(|key| data.watch_mark(&context, key)).collect()

@@ -127,7 +127,8 @@ impl Connection {
     async fn reserve(&mut self, attempt: AttemptId, keys: KeySet, shard: &Shard) -> Outcome {
         let (node, is_all, until) = (Arc::clone(&self.io.node), keys == KeySet::All, Instant::now() + RESERVE_FOR);
         let (lease, known) = (Duration::from_millis(attempt.lease_ms), self.participation(attempt));
-        let claim = known.reservation.get_or_insert_with(|| shard.lock_queue.queue_reservation(keys, lease));
+        let claim =
+            known.reservation.get_or_insert_with(|| shard.transactions.lock_queue.queue_reservation(keys, lease));
         let is_granted = loop {
             match claim.wait().await {
                 ClaimState::Granted => break true,
@@ -151,7 +152,7 @@ impl Connection {
         let known = self.participation(attempt);
         // Release the lock BEFORE the commands run: they may take long, and use only the copies.
         let workspace = {
-            let data = shard.read_data_unless_script().await.ok_or(Failure::NotHere)?;
+            let data = shard.data.read_unless_script().await.ok_or(Failure::NotHere)?;
             let mut workspace = match run.begin_ms {
                 Some(proposed_ms) => {
                     let now_ms = control.time_ms();
@@ -188,11 +189,11 @@ impl Connection {
             return Err(Failure::NotHere);
         }
         let workspace = self.participation(attempt).workspace.as_ref().ok_or(Failure::NotHere)?;
-        if !workspace.part().is_valid(&*replica.shard.read_data_unless_script().await.ok_or(Failure::NotHere)?) {
+        if !workspace.part().is_valid(&*replica.shard.data.read_unless_script().await.ok_or(Failure::NotHere)?) {
             return Err(Failure::Conflict);
         }
         self.participation.take_if(|_| is_last);
-        self.exchange.reply.integer(replica.shard.log_clock_ms().cast_signed());
+        self.exchange.reply.integer(replica.shard.applied.clock_ms().cast_signed());
         Ok(())
     }
 
@@ -217,8 +218,11 @@ impl Connection {
         }
         // Reserve the keys until apply has locked them, so that no command is sealed behind the step.
         let lease = Duration::from_millis(attempt.lease_ms);
-        let _reserved =
-            shard.lock_queue.try_reserve(part.keys(), lease, reservation.as_ref()).ok_or(Failure::Conflict)?;
+        let _reserved = shard
+            .transactions
+            .lock_queue
+            .try_reserve(part.keys(), lease, reservation.as_ref())
+            .ok_or(Failure::Conflict)?;
         self.log(&step(part), after_ms).await
     }
 
@@ -294,11 +298,11 @@ async fn check_format(node: &Service, replica: &Replica) -> Outcome {
 
 /// Checks that the voters have the memory to index the writes of a workspace.
 async fn check_indexes(workspace: &Workspace, shard: &Shard) -> Outcome {
-    let free_bytes = shard.headroom.share_bytes().max(GROWTH_BYTES_MIN);
-    if shard.headroom.index_bytes_max(workspace.write_bytes()) <= free_bytes || !workspace.part().adds_data() {
+    let free_bytes = shard.limits.headroom.share_bytes().max(GROWTH_BYTES_MIN);
+    if shard.limits.headroom.index_bytes_max(workspace.write_bytes()) <= free_bytes || !workspace.part().adds_data() {
         return Ok(());
     }
-    let data = shard.read_data_unless_script().await.ok_or(Failure::NotHere)?;
+    let data = shard.data.read_unless_script().await.ok_or(Failure::NotHere)?;
     if workspace.outgrows_indexes(&data, free_bytes) { Err(Failure::Error(NODE_OOM)) } else { Ok(()) }
 }
 
@@ -319,13 +323,13 @@ async fn admit(
         _ => (),
     }
     if !(checks_memory && part.adds_data()) {
-        return if grown_bytes <= shard.headroom.script_growth_bytes() {
+        return if grown_bytes <= shard.limits.headroom.script_growth_bytes() {
             Ok(reserved)
         } else {
             Err(Failure::Error(NODE_OOM))
         };
     }
-    if !shard.disk.has_space(bytes) {
+    if !shard.limits.disk.has_space(bytes) {
         return Err(Failure::Error(MISCONF));
     }
     let admission = match reserved.ask(shard, bytes) {
@@ -348,13 +352,13 @@ async fn decide(node: &Service, replica: &Replica, id: TransactionId, reply: &mu
         Ok(RequestState::Closed(_) | RequestState::Forgotten) => (),
         Ok(RequestState::Open) | Err(_) => return Err(Failure::NotHere),
     }
-    let data = replica.shard.read_data_unless_script().await.ok_or(Failure::NotHere)?;
+    let data = replica.shard.data.read_unless_script().await.ok_or(Failure::NotHere)?;
     reply.integer(data.transactions.commits().get(&id).map_or(0, |commit| commit.time_ms.max(1).cast_signed()));
     Ok(())
 }
 
 async fn find_script(shard: &Shard, hash: &[u8], wants_body: bool, reply: &mut Reply) -> Outcome {
-    let data = shard.read_data_unless_script().await.ok_or(Failure::NotHere)?;
+    let data = shard.data.read_unless_script().await.ok_or(Failure::NotHere)?;
     match shard::parse_hash(hash).and_then(|hash| data.scripts.table.get(&hash)) {
         Some(body) => reply.bulk(if wants_body { &body[..] } else { b"" }),
         None => reply.integer(0),
@@ -363,7 +367,7 @@ async fn find_script(shard: &Shard, hash: &[u8], wants_body: bool, reply: &mut R
 }
 
 async fn write_functions(shard: &Shard, known_version: Option<u64>, reply: &mut Reply) -> Outcome {
-    let data = shard.read_data_unless_script().await.ok_or(Failure::NotHere)?;
+    let data = shard.data.read_unless_script().await.ok_or(Failure::NotHere)?;
     let functions = &data.scripts.functions;
     if known_version == Some(functions.version) {
         reply.integer(0);

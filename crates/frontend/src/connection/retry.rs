@@ -53,7 +53,7 @@ impl Connection {
                 false => self.exchange.denied = Some(shard::DIFFERS),
             };
         }
-        if !replica.leads() && !replica.shard.may_read_older_data() {
+        if !replica.leads() && !replica.shard.role.may_read_older_data() {
             if Box::pin(replica.catch_up()).await {
                 self.exchange.barrier = Barrier::CaughtUp;
             }
@@ -113,10 +113,10 @@ impl Connection {
         let shard = &self.session.replica.shard;
         let timeout_at = tokio::time::Instant::now() + LOADING_TIMEOUT;
         while !is_busy_for_long(&self.io.node, &self.session.replica) {
-            if shard.read_data_within(BUSY_POLL_EVERY).await.is_some() {
+            if shard.data.read_within(BUSY_POLL_EVERY).await.is_some() {
                 return;
             }
-            if shard.is_loading_snapshot() && tokio::time::Instant::now() >= timeout_at {
+            if shard.data.is_loading_snapshot() && tokio::time::Instant::now() >= timeout_at {
                 self.exchange.denied = Some(LOADING);
                 return;
             }

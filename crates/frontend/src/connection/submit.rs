@@ -76,7 +76,7 @@ impl Connection {
         let replica = Arc::clone(&self.session.replica);
         let earlier = self.claim.take();
         if let Some(keys) = locked {
-            let queue = &replica.shard.lock_queue;
+            let queue = &replica.shard.transactions.lock_queue;
             let claim = earlier.filter(|claim| claim.is_on(queue, &keys)).unwrap_or_else(|| queue.queue_write(keys));
             if !wait_for_turn(&self.io.node, &replica, &claim).await {
                 return self.fail_staged(WriteRefusal::Locked).await;
@@ -100,7 +100,7 @@ impl Connection {
                 AddOutcome::Refused(why) => return self.fail_staged(why).await,
                 AddOutcome::Locked(keys) => keys,
             };
-            let claim = claim.get_or_insert_with(|| replica.shard.lock_queue.queue_write(keys));
+            let claim = claim.get_or_insert_with(|| replica.shard.transactions.lock_queue.queue_write(keys));
             if !Box::pin(wait_for_turn(&self.io.node, &replica, claim)).await {
                 return self.fail_staged(WriteRefusal::Locked).await;
             }
@@ -115,7 +115,7 @@ impl Connection {
                 if is_large {
                     replica.wait_for_large_capacity().await;
                 }
-                let capacity_freed = shard.capacity_freed.notified();
+                let capacity_freed = shard.batches.capacity_freed.notified();
                 tokio::pin!(capacity_freed);
                 capacity_freed.as_mut().enable();
                 match shard.add(&mut self.exchange.staged, self.route, self.exchange.reply.protocol()) {
@@ -142,6 +142,6 @@ impl Connection {
         self.take_replies();
         self.record_outcome(self.exchange.reply.len(), true);
         let Exchange { staged, reply, .. } = &mut self.exchange;
-        staged.fail(|slot| self.session.replica.shard.write_not_applied(why, slot, self.route, reply));
+        staged.fail(|slot| self.session.replica.shard.role.write_not_applied(why, slot, self.route, reply));
     }
 }

@@ -1,7 +1,6 @@
 //! The process as INFO describes it: its run id, its uptime, its CPU time, its memory and its certificates.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use control::ControlPlane;
@@ -48,7 +47,7 @@ impl Process {
     /// Measures the memory of the process, and of the data in the node's replicas.
     pub(crate) fn memory_usage(&self, control: &ControlPlane) -> Usage {
         let replicas = control.replicas();
-        let data_bytes = replicas.iter().map(|replica| replica.shard.data_bytes.load(Ordering::Relaxed)).sum();
+        let data_bytes = replicas.iter().map(|replica| replica.shard.applied.data_bytes()).sum();
         let peak_bytes = self.memory.record_data_bytes(data_bytes);
         let probe = &self.memory.probe;
         Usage {

@@ -36,7 +36,7 @@ impl Loader {
     /// Begins to load a full copy from another server, and keeps the shard's current data meanwhile. [`Self::follow`]
     /// replaces the data with the copy; [`Self::finish`] drops the copy.
     pub(crate) async fn begin_staged_copy(control: Arc<ControlPlane>, source: String) -> Result<Self, ImportStopped> {
-        let has_functions = control.home().shard.functions_version() > 0;
+        let has_functions = control.home().shard.applied.functions_version() > 0;
         Ok(Self { are_functions_changed: has_functions, ..Self::begin_at(Stage::AsyncLoading, control, source).await? })
     }
 
@@ -51,7 +51,7 @@ impl Loader {
     /// Continues the shard's import, if it has one.
     pub(crate) async fn resume(control: Arc<ControlPlane>) -> Option<Self> {
         let home = control.home();
-        let functions = home.shard.functions();
+        let functions = home.shard.applied.functions();
         let importer = Importer::resume(home, control.clock().clone(), control.random().next_u64()).await?;
         Some(Self { control, importer, functions, are_functions_changed: false, may_repeat: true })
     }
@@ -151,8 +151,8 @@ impl Loader {
         self.importer.applied().await?;
         let home = self.control.home();
         // With relaxed durability the log may be in memory only.
-        home.sync_log(home.shard.applied_index()).await;
-        let data = home.shard.read_data().await;
+        home.sync_log(home.shard.applied.index()).await;
+        let data = home.shard.data.read().await;
         let count = |database| (u8::try_from(database).unwrap_or(u8::MAX), data.key_count(database) as u64);
         Ok((0..DATABASE_COUNT).map(count).collect())
     }
@@ -160,7 +160,7 @@ impl Loader {
     async fn send_functions(&mut self) -> Result<(), ImportStopped> {
         if std::mem::take(&mut self.are_functions_changed) {
             // A load replaces the libraries and the indexes, but the modules stay.
-            let modules = self.control.home().shard.functions().modules;
+            let modules = self.control.home().shard.applied.functions().modules;
             self.functions = self.functions.with_modules(modules);
             self.importer.set_functions(&mut self.functions).await?;
         }

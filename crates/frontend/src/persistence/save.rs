@@ -45,7 +45,7 @@ impl Service {
     pub(crate) async fn write_file(&self, begun: RunningSave) -> io::Result<()> {
         let replica = self.control.home();
         let contents = {
-            let data = replica.shard.read_data().await;
+            let data = replica.shard.data.read().await;
             FileContents::of(&data.keyspace, &data.scripts.functions.payload)
         };
         let (revision, settings) = (contents.revision(), self.config.current());
@@ -90,7 +90,7 @@ impl Service {
         create: Arc<CreateFile>,
     ) -> io::Result<()> {
         let contents = {
-            let data = replica.shard.read_data().await;
+            let data = replica.shard.data.read().await;
             FileContents::of(&data.keyspace, &data.scripts.functions.payload)
         };
         let (settings, saving) = (self.config.current(), &self.persistence.saving);
@@ -137,7 +137,7 @@ impl Service {
 
     /// How many changes were made since the newest RDB file was saved.
     pub(crate) fn changes_since_save(&self) -> u64 {
-        let revision = self.control.home().shard.revision.load(Ordering::Relaxed);
+        let revision = self.control.home().shard.applied.revision();
         revision.saturating_sub(self.persistence.saving.state().saved_revision)
     }
 

@@ -140,7 +140,7 @@ impl Service {
         // Retry, because an entry of the replication that is still in flight may be applied before the entry that ends
         // it.
         for _ in 0..TRIES_MAX {
-            let Some(import) = self.control.home().shard.read_data().await.import.clone() else { return Ok(()) };
+            let Some(import) = self.control.home().shard.data.read().await.import.clone() else { return Ok(()) };
             let Some(loader) = Loader::resume(Arc::clone(&self.control)).await else { continue };
             if loader.finish().await.is_ok() {
                 tracing::info!("MASTER MODE enabled: {}", describe_position(&import));
@@ -171,7 +171,7 @@ impl Service {
             Some("Redis before 7.0 cannot load the files of Cairn, and would lose its data: use REPLICAOF NO ONE")
         } else {
             let home = self.control.home();
-            let keyspace = &home.shard.read_data().await.keyspace;
+            let keyspace = &home.shard.data.read().await.keyspace;
             let has_field_ttls = (0..DATABASE_COUNT).any(|database| keyspace.expiring_hash_count(database) > 0);
             (has_field_ttls && !gets_field_ttls).then_some(field_ttls::UNSUPPORTED)
         };
@@ -268,7 +268,7 @@ impl Service {
     /// Returns the shard's position in the replication stream of the server at `address`: the replication id, the
     /// offset and the selected database.
     pub(crate) async fn position_in(&self, address: &Member) -> Option<(String, u64, u8)> {
-        let import = self.control.home().shard.read_data().await.import.clone()?;
+        let import = self.control.home().shard.data.read().await.import.clone()?;
         let is_same = address_of(&import).is_some_and(|source| source == *address);
         match import.stage {
             Stage::Following { replication_id, offset, database } if is_same => {

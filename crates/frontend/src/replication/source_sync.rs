@@ -71,7 +71,7 @@ impl From<ImportStopped> for SyncError {
 impl Service {
     /// Connects to the source and follows it, until the link breaks or replication halts.
     pub(crate) async fn follow_once(self: &Arc<Self>, source: &Source) -> Result<(), SyncError> {
-        let import = self.control.home().shard.read_data().await.import.clone();
+        let import = self.control.home().shard.data.read().await.import.clone();
         let import = import.filter(|import| address_of(import).as_ref() == Some(&source.address));
         if let Some(Stage::Halted { offset, reason }) = import.map(|import| import.stage) {
             source.update_progress(|progress| progress.offset = offset);
@@ -219,7 +219,7 @@ impl Service {
     /// the start of the stream, and the key counts as text for the log.
     async fn check_copy(&self, report: &Report) -> Result<(u8, String), SyncError> {
         let home = self.control.home();
-        let data = home.shard.read_data().await;
+        let data = home.shard.data.read().await;
         let counts = (0..=u8::MAX).take(DATABASE_COUNT).map(|at| (at, data.importing_count_in(at.into()) as u64));
         let (loaded, expected) = (Report::show_keys(counts), Report::show_keys(report.keys.clone()));
         if loaded != expected {

@@ -56,7 +56,7 @@ pub(crate) async fn watch(node: Arc<Service>) {
 /// Whether this node follows another server that clients see as the master. A vote-only leader does not count, because
 /// it may still give the leadership back.
 fn follows_master(node: &Service) -> bool {
-    node.control.home().shard.serving_state() == ServingState::Following
+    node.control.home().shard.role.serving_state() == ServingState::Following
         && (node.control.cluster().is_some() || master_address(node).is_some())
 }
 

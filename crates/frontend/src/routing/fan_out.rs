@@ -109,7 +109,8 @@ impl FanOut {
 
 /// Picks a replica at random, in proportion to its number of keys.
 fn one_at_random(replicas: &[Arc<Replica>], database: usize, seed: u64) -> Option<Arc<Replica>> {
-    let counts: Vec<usize> = replicas.iter().map(|replica| replica.shard.summary().databases[database].keys).collect();
+    let counts: Vec<usize> =
+        replicas.iter().map(|replica| replica.shard.applied.summary().databases[database].keys).collect();
     let all = counts.iter().sum::<usize>().max(1) as u64;
     let mut left = usize::try_from(Random::new(seed).bits() % all).expect("below a count");
     for (replica, count) in replicas.iter().zip(counts) {
@@ -125,7 +126,7 @@ fn one_at_random(replicas: &[Arc<Replica>], database: usize, seed: u64) -> Optio
 /// to another shard.
 fn next_of_scan(replicas: &[Arc<Replica>], cursor: u64) -> Option<(Arc<Replica>, u64, Option<Slot>)> {
     let from = scan_slot(cursor);
-    let fences: Vec<_> = replicas.iter().map(|replica| replica.shard.summary().fence).collect();
+    let fences: Vec<_> = replicas.iter().map(|replica| replica.shard.applied.summary().fence).collect();
     let owner = |slot: Slot| fences.iter().position(|fence| fence.serves(slot));
     let mut owned = Slot::all().skip(from.index()).filter_map(|slot| Some((slot, owner(slot)?)));
     let Some((first, position)) = owned.next() else { return Some((Arc::clone(replicas.first()?), cursor, None)) };

@@ -29,14 +29,14 @@ impl<'a> Facts<'a> {
 
 impl NodeFacts for Facts<'_> {
     fn key_count(&self) -> usize {
-        self.node.served().iter().map(|replica| replica.shard.summary().key_count()).sum()
+        self.node.served().iter().map(|replica| replica.shard.applied.summary().key_count()).sum()
     }
 
     fn offset(&self, node: NodeId) -> u64 {
         let reported = self.offsets.as_ref().map(|offsets| offsets.get(&node).copied());
         match reported {
             Some(Some(offset)) => offset,
-            _ if node.0 == self.node.id().0 => self.node.home().shard.applied_index(),
+            _ if node.0 == self.node.id().0 => self.node.home().shard.applied.index(),
             // No leader has reported the offset of that node.
             Some(None) => 0,
             None => self.node.home().matched_index(raft::NodeId(node.0)),

@@ -62,7 +62,7 @@ pub(crate) fn route(
         return Routed::Here(Arc::clone(replica));
     }
     // The replica knows a newer leader than the view does, so do not redirect clients to the older one.
-    if here.is_some_and(|replica| replica.shard.serving_state() == ServingState::Awaiting) {
+    if here.is_some_and(|replica| replica.shard.role.serving_state() == ServingState::Awaiting) {
         return Routed::NoLeader { hidden: true };
     }
     // If the view names this node as the leader, the view is out of date: the node does not lead yet, or no longer.

@@ -106,7 +106,7 @@ impl Unblock {
         let Self { client, shard, leaving } = self;
         let ending = async {
             loop {
-                let advanced = shard.advanced.notified();
+                let advanced = shard.applied.advanced();
                 tokio::pin!(advanced);
                 advanced.as_mut().enable();
                 match shard.unblock(client.id, leaving) {

@@ -121,6 +121,7 @@ impl Session {
                 && self
                     .replica
                     .shard
+                    .applied
                     .functions()
                     .libraries
                     .function(name)

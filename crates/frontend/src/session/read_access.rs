@@ -74,11 +74,11 @@ impl<'a> ReadAccess<'a> {
     pub(super) fn right(&mut self, holds_lease: impl FnOnce() -> bool) -> ReadRight {
         let (replica, shard, barrier) = (self.replica, self.shard, self.barrier);
         let confirmed = barrier == Barrier::Confirmed;
-        *self.right.get_or_insert_with(|| match shard.serving_state() {
+        *self.right.get_or_insert_with(|| match shard.role.serving_state() {
             ServingState::Leading if confirmed || holds_lease() => ReadRight::Linearizable,
             ServingState::Leading => ReadRight::Unconfirmed,
             _ if shard.checks.is_fenced() => ReadRight::Unconfirmed,
-            _ if shard.may_read_older_data() && !confirmed => ReadRight::Unconfirmed,
+            _ if shard.role.may_read_older_data() && !confirmed => ReadRight::Unconfirmed,
             _ if barrier == Barrier::Pending && replica.must_catch_up() => ReadRight::Unconfirmed,
             ServingState::Following | ServingState::Leaderless | ServingState::Awaiting => ReadRight::Stale,
         })
@@ -102,7 +102,7 @@ impl<'a> ReadAccess<'a> {
             self.release();
         }
         if self.guard.is_none() {
-            self.guard = self.shard.try_read_data();
+            self.guard = self.shard.data.try_read();
         }
         self.guard.is_none()
     }

@@ -204,8 +204,8 @@ impl Routing {
             return if waits { Routed::NoLeader { hidden: false } } else { Routed::Home };
         }
         match self.snapshot().served().as_slice() {
-            [only] if only.shard.serving_state() == ServingState::Leaderless => Routed::NoLeader { hidden: false },
-            [only] if only.shard.serving_state() == ServingState::Awaiting => Routed::NoLeader { hidden: true },
+            [only] if only.shard.role.serving_state() == ServingState::Leaderless => Routed::NoLeader { hidden: false },
+            [only] if only.shard.role.serving_state() == ServingState::Awaiting => Routed::NoLeader { hidden: true },
             _ => Routed::Home,
         }
     }
@@ -229,7 +229,7 @@ impl Routing {
         match (routed, only) {
             (Routed::Home, Some(only)) if is_exec => Routed::Here(only),
             // Reply READONLY, as for a write outside a transaction.
-            (Routed::Home, Some(only)) if writes && only.shard.serving_state() == ServingState::Following => {
+            (Routed::Home, Some(only)) if writes && only.shard.role.serving_state() == ServingState::Following => {
                 Routed::Refused(READONLY.to_owned())
             }
             (Routed::Home, only) if only.is_some() || !spans => Routed::Home,

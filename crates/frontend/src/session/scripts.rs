@@ -540,7 +540,11 @@ fn script_write_refusal(
 
 /// How many databases a script may use when it runs as a read.
 fn databases_of_scripts(replica: &Replica, scope: ScriptScope<'_>) -> u8 {
-    if scope.is_proxied { keyspace::DATABASE_COUNT as u8 } else { replica.shard.open_databases.load(Ordering::Relaxed) }
+    if scope.is_proxied {
+        keyspace::DATABASE_COUNT as u8
+    } else {
+        replica.shard.batches.open_databases.load(Ordering::Relaxed)
+    }
 }
 
 /// Returns a callback that halts a read-only script once `nanoseconds` have passed.

@@ -8,7 +8,6 @@ pub(crate) mod memory;
 pub(crate) mod save;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use commands::{MigrateArgs, NodeCommand};
@@ -151,7 +150,7 @@ fn debug_set_local(database: usize, arguments: Arguments<'_>) -> Next {
 /// Finishes DEBUG SET-LOCAL, on the node's replica of the key's shard.
 pub(super) async fn finish_local_write(node: &Service, write: shard::LocalWrite, reply: &mut Reply) {
     let slot = slot::Slot::of_key(&write.key);
-    match node.control.replicas().iter().find(|replica| replica.shard.summary().fence.serves(slot)) {
+    match node.control.replicas().iter().find(|replica| replica.shard.applied.summary().fence.serves(slot)) {
         Some(replica) => {
             replica.machine.write_locally(write).await;
             reply.ok();
@@ -192,7 +191,7 @@ fn shutdown(node: &Service, arguments: Arguments<'_>, reply: &mut Reply) -> Next
         reply.error("ERR SHUTDOWN FAILOVER is only supported in cluster mode.");
         return Next::Command;
     }
-    let has_slots = |replica: &Arc<Replica>| replica.leads() && replica.shard.serves_any.load(Ordering::Relaxed);
+    let has_slots = |replica: &Arc<Replica>| replica.leads() && replica.shard.applied.serves_any();
     if has(b"safe") && !has(b"force") && in_cluster && node.control.served().iter().any(has_slots) {
         tracing::warn!("SHUTDOWN SAFE was refused: this node is a master with slots");
         reply.error("ERR Errors trying to SHUTDOWN. Check logs.");

@@ -30,7 +30,7 @@ impl Leader {
 
     /// The time that the shard's next entry would have.
     fn time_ms(&self) -> u64 {
-        self.control.time_ms().max(self.replica.shard.log_clock_ms())
+        self.control.time_ms().max(self.replica.shard.applied.clock_ms())
     }
 
     fn takes_request_ids(&self) -> bool {

@@ -54,7 +54,7 @@ pub async fn recover_transactions(node: &Arc<ProxyNode>) {
                 let mut found = Vec::new();
                 for replica in &replicas {
                     let Some(shard) = led_shard(replica) else { continue };
-                    match replica.shard.try_read_data() {
+                    match replica.shard.data.try_read() {
                         Some(data) => found.extend(unfinished(shard, replica, &data)),
                         // A slow command must not restart the timeouts.
                         None => seen.extend(earlier.iter().filter(|(known, _)| known.0 == shard)),

@@ -68,14 +68,14 @@ pub(super) struct Budget<'a> {
 
 impl<'a> Budget<'a> {
     pub(super) fn new(shard: &'a Shard) -> Self {
-        let free_bytes = shard.headroom.share_bytes().max(BYTES_MIN);
+        let free_bytes = shard.limits.headroom.share_bytes().max(BYTES_MIN);
         Self {
             free_bytes,
-            used: Share::of(&shard.stats.memory.evaluation_bytes),
-            vm: Share::of(&shard.stats.memory.vm_bytes),
-            growth_bytes: shard.headroom.script_growth_bytes(),
+            used: Share::of(&shard.stats.node.memory.evaluation_bytes),
+            vm: Share::of(&shard.stats.node.memory.vm_bytes),
+            growth_bytes: shard.limits.headroom.script_growth_bytes(),
             noted_bytes: 0,
-            indexes: IndexBudget::new(&shard.headroom, free_bytes),
+            indexes: IndexBudget::new(&shard.limits.headroom, free_bytes),
         }
     }
 
@@ -88,7 +88,7 @@ impl<'a> Budget<'a> {
     /// How much memory the VM may use: half of what the VMs of the other shards leave.
     pub(super) fn take_vm_bytes(&self, shard: &Shard) -> usize {
         let others_bytes = self.vm.set(self.vm.bytes.get());
-        let bytes = (shard.headroom.local_free_bytes().saturating_sub(others_bytes) / 2).max(VM_BYTES_MIN);
+        let bytes = (shard.limits.headroom.local_free_bytes().saturating_sub(others_bytes) / 2).max(VM_BYTES_MIN);
         self.vm.set(bytes.min(MEMORY_BYTES_MAX as u64));
         usize::try_from(bytes).unwrap_or(usize::MAX)
     }
@@ -136,7 +136,7 @@ impl<'a> Budget<'a> {
         match overlay.log.end().bytes {
             _ if !self.fits(overlay, bytes) => Some(NO_MEMORY),
             LOG_BYTES_MAX.. => Some(TOO_MANY_WRITES),
-            logged => (!shard.disk.fits_log(logged)).then(|| WriteRefusal::TooLongForDisk.error()),
+            logged => (!shard.limits.disk.fits_log(logged)).then(|| WriteRefusal::TooLongForDisk.error()),
         }
     }
 }
@@ -145,13 +145,13 @@ impl Shard {
     /// Whether the change feed is on, and the voters may lack the memory to parse a reply with much of the data.
     #[inline]
     pub fn limits_replies_for_feed(&self) -> bool {
-        self.has_feed.load(Relaxed)
-            && self.data_bytes.load(Relaxed).saturating_mul(FEED_REPLY_COPIES) > self.headroom.free_bytes()
+        self.applied.has_feed()
+            && self.applied.data_bytes().saturating_mul(FEED_REPLY_COPIES) > self.limits.headroom.free_bytes()
     }
 
     /// How much memory the VM of a script may use on this node now.
     pub fn script_memory_bytes(&self) -> usize {
-        usize::try_from((self.headroom.local_free_bytes() / 2).max(VM_BYTES_MIN)).unwrap_or(usize::MAX)
+        usize::try_from((self.limits.headroom.local_free_bytes() / 2).max(VM_BYTES_MIN)).unwrap_or(usize::MAX)
     }
 }
 

@@ -126,7 +126,7 @@ impl Evaluation<'_> {
 
     /// Whether `maxmemory` lets the next item add data. As in Redis, an item that has begun may pass that limit.
     pub(super) fn admission(&self) -> Admission {
-        self.shard.memory.admits_more(self.overlay.grown_bytes())
+        self.shard.limits.memory.admits_more(self.overlay.grown_bytes())
     }
 
     fn check_maxmemory(&self, admission: Admission, arguments: Arguments<'_>) -> Result<(), Stop> {
@@ -205,7 +205,7 @@ impl Evaluation<'_> {
                 return Ok(());
             }
         };
-        self.shard.progress.record_command(spec.name, Some(self.client.route.client));
+        self.shard.applied.progress.record_command(spec.name, Some(self.client.route.client));
         let run = |this: &mut Self, reply: &mut Reply| match spec.handler {
             Handler::Script(ScriptCommand::Run(run)) => {
                 this.watch.begin(spec, raw.clone(), this.client.route.client);
@@ -351,7 +351,7 @@ impl Evaluation<'_> {
             self.budget.indexes.pass(arguments.raw().len());
         }
         if !self.is_dry_run() {
-            self.shard.count_lookups(spec, &context);
+            self.shard.stats.count_lookups(spec, &context);
         }
         if (spec.is_write() || self.is_dry_run()) && context.check_memory().is_err() { Err(NODE_OOM) } else { Ok(()) }
     }
@@ -387,18 +387,18 @@ impl Evaluation<'_> {
             return run(self, reply);
         }
         let mark = reply.mark();
-        let start_ns = self.shard.start_timing(spec, self.clock);
+        let start_ns = self.shard.stats.start_timing(spec, self.clock);
         run(self, reply)?;
         if !(self.client.may_block && commands::is_null(reply.since(mark))) {
             let client = self.client.route.client;
-            self.shard.count_command((spec, arguments), reply.since(mark), client, start_ns, self.clock);
+            self.shard.stats.count_command((spec, arguments), reply.since(mark), client, start_ns, self.clock);
         }
         Ok(())
     }
 
     fn write_not_served(&self, slot: Option<Slot>, reply: &mut Reply) {
         let route = self.client.route;
-        let moved = slot.filter(|_| !route.is_backend).and_then(|slot| self.shard.redirection(slot, route.client));
+        let moved = slot.filter(|_| !route.is_backend).and_then(|slot| self.shard.role.redirection(slot, route.client));
         route.write_not_run(moved.as_deref().unwrap_or(NOT_SERVED), reply);
     }
 }

@@ -44,7 +44,7 @@ impl<'a> Evaluation<'a> {
         let (user, own) = found.ok_or_else(|| Stop::Refused(scripts::NO_RULES.into()))?;
         let mut raw = Vec::new();
         resp::write_command(&mut raw, arguments.between(0..own));
-        let stats = Arc::clone(&self.shard.stats);
+        let stats = Arc::clone(&self.shard.stats.node);
         let client = self.client.route.client;
         let denied: scripts::DeniedCallback =
             Arc::new(move |user, reason, object| stats.denied(client, user, reason, object));
@@ -271,7 +271,7 @@ impl ScriptHost<'_, '_> {
         let shard = self.evaluation.shard;
         let no_renames = Renames::default();
         let mut host =
-            RenamingHost::new(self, shard.observed.renames.get().map_or(&no_renames, Arc::as_ref), is_dry_run);
+            RenamingHost::new(self, shard.changes.observed.renames.get().map_or(&no_renames, Arc::as_ref), is_dry_run);
         let result = commands::catch_panic(|| leader.engine.run(&run, &mut host, reply)).unwrap_or_else(|| {
             leader.engine = Engine::new(scripts::MEMORY_BYTES_MAX);
             // The callers learn of the panic too, and replace this result.
@@ -337,9 +337,9 @@ impl ScriptHost<'_, '_> {
                 };
                 self.rules.run_node_command(spec, command, time_us, counts, reply);
             } else if let Handler::Node(NodeCommand::Info) = spec.handler {
-                shard.stats.write_info(command, reply);
+                shard.stats.node.write_info(command, reply);
             } else {
-                let subscribers = shard.observed.subscribers.get().cloned().unwrap_or_default();
+                let subscribers = shard.changes.observed.subscribers.get().cloned().unwrap_or_default();
                 subscribers.read(|counts| self.rules.run_node_command(spec, command, *time_us, Some(counts), reply));
             }
             Ok(())
@@ -361,8 +361,14 @@ impl RuledHost for ScriptHost<'_, '_> {
     }
 
     fn original_name<'a>(&mut self, name: &'a [u8]) -> Result<Option<&'a [u8]>, Halt> {
-        let original =
-            self.evaluation.shard.observed.renames.get().map_or(Some(name), |renames| renames.original_name(name));
+        let original = self
+            .evaluation
+            .shard
+            .changes
+            .observed
+            .renames
+            .get()
+            .map_or(Some(name), |renames| renames.original_name(name));
         // After a dry run, every replica runs the module with the original names.
         let is_renamed_in_dry_run = self.evaluation.is_dry_run() && original != Some(name);
         self.halt_for(is_renamed_in_dry_run.then_some(RENAMED_IN_DRY_RUN)).map(|()| original)

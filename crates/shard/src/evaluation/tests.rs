@@ -119,7 +119,7 @@ impl Member {
     }
 
     async fn apply(&mut self, term: u64, payload: Option<Bytes>, owner: Option<crate::BatchOwner>) {
-        let id = LogId { term, index: self.shard.applied_index() + 1 };
+        let id = LogId { term, index: self.shard.applied.index() + 1 };
         beside(&mut self.apply_thread, self.machine.apply(vec![CommittedEntry { id, payload, owner }])).await;
     }
 
@@ -152,7 +152,7 @@ impl Member {
     }
 
     fn digest(&self) -> u64 {
-        self.shard.data.read().digest()
+        self.shard.data.blocking().read().digest()
     }
 }
 
@@ -203,7 +203,7 @@ async fn a_batch_has_the_same_result_as_with_scripts_in_the_log() {
     let [mut leader, mut follower, mut older] = [EFFECTS_FORMAT, EFFECTS_FORMAT, TRANSACTIONS_FORMAT].map(Member::new);
     let random = &mut Random::new(7);
     for _ in 0..500 {
-        let mark = leader.shard.data.read().watch_mark(&Context::of_entry(0, leader.now_ms, 0), b"a");
+        let mark = leader.shard.data.blocking().read().watch_mark(&Context::of_entry(0, leader.now_ms, 0), b"a");
         let mut sent = Vec::new();
         for _ in 0..=random.below(4) {
             let lines = [random_line(random), random_line(random)];
@@ -225,7 +225,7 @@ async fn a_batch_has_the_same_result_as_with_scripts_in_the_log() {
         follower.follow(&entries).await;
         assert_eq!([follower.digest(), older.digest()], [leader.digest(); 2], "{sent:?}");
     }
-    assert_eq!(follower.shard.data.read().scripts.table, older.shard.data.read().scripts.table);
+    assert_eq!(follower.shard.data.blocking().read().scripts.table, older.shard.data.blocking().read().scripts.table);
 }
 
 #[tokio::test]
@@ -234,7 +234,7 @@ async fn a_slow_pipeline_is_logged_in_parts() {
     let lines: Vec<String> = (0..50).map(|key| format!("EVAL {CALL} 0 INCR {key}")).collect();
     leader.add(|staged| lines.iter().for_each(|line| stage(staged, line)));
     leader.commit().await;
-    let count = leader.shard.data.read().key_count(0);
+    let count = leader.shard.data.blocking().read().key_count(0);
     assert!((1..10).contains(&count), "{count}");
 }
 
@@ -268,7 +268,7 @@ async fn a_key_that_expires_with_the_entry_is_gone_for_its_scripts() {
     leader.commit().await;
     let replies = leader.run("EVAL return{redis.call('exists','read'),redis.call('incr','written')} 0").await;
     assert_eq!(replies, "*2\r\n:0\r\n:1\r\n");
-    assert_eq!(leader.shard.data.read().key_count(0), 1);
+    assert_eq!(leader.shard.data.blocking().read().key_count(0), 1);
 }
 
 #[tokio::test]
@@ -332,7 +332,7 @@ async fn items_behind_a_large_one_return_to_their_connection_with_the_rest_of_it
     let Sealed { payload, owner, .. } = leader.propose().await.remove(0);
     leader.apply(1, Some(payload), Some(owner)).await;
     let returned = leader.inboxes[0].take_returned().remove(0);
-    assert_eq!((returned.len(), leader.shard.data.read().key_count(0)), (2, 0));
+    assert_eq!((returned.len(), leader.shard.data.blocking().read().key_count(0)), (2, 0));
     assert!(returned.reply_bytes_max.is_some_and(|bytes| bytes < 1_000_000));
 }
 

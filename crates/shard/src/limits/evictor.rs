@@ -78,20 +78,20 @@ impl Evictor {
     /// Records how much memory the data uses. Called before any client gets a reply.
     pub(crate) fn record(&self, shard: &Shard, settings: &ShardSettings, clock: &impl Clock) {
         let rule = rule_of(settings.maxmemory_policy, 0).filter(|_| settings.maxmemory_bytes > 0);
-        let evictable = rule.map_or(Evictable::Never, |rule| evictable(&shard.data.read(), rule));
-        let data_bytes = shard.data_bytes.load(Ordering::Relaxed);
-        shard.headroom.record(data_bytes);
-        shard.memory.record(data_bytes, settings.maxmemory_bytes, evictable, || clock.monotonic_ns());
+        let evictable = rule.map_or(Evictable::Never, |rule| evictable(&shard.data.blocking().read(), rule));
+        let data_bytes = shard.applied.data_bytes();
+        shard.limits.headroom.record(data_bytes);
+        shard.limits.memory.record(data_bytes, settings.maxmemory_bytes, evictable, || clock.monotonic_ns());
     }
 
     /// Chooses keys to evict and proposes their deletion, if this replica leads and is at `maxmemory`.
     pub(crate) fn choose(&mut self, shard: &Shard, settings: &ShardSettings, clock: &impl Clock) {
-        if !shard.memory.is_limited() || shard.serving_state() != ServingState::Leading {
+        if !shard.limits.memory.is_limited() || shard.role.serving_state() != ServingState::Leading {
             return;
         }
-        let used_before = std::mem::replace(&mut self.used_bytes, shard.memory.used_bytes());
+        let used_before = std::mem::replace(&mut self.used_bytes, shard.limits.memory.used_bytes());
         let grown = self.used_bytes.saturating_sub(used_before);
-        let (samples, tenacity) = shard.memory.effort();
+        let (samples, tenacity) = shard.limits.memory.effort();
         let Some(rule) = rule_of(settings.maxmemory_policy, samples) else { return };
         if self.rule.replace(rule) != Some(rule) {
             self.pool.clear();
@@ -100,18 +100,18 @@ impl Evictor {
         if pending == 0 {
             self.pool.forget_chosen();
         }
-        let excess = shard.memory.excess_bytes().saturating_sub(pending);
+        let excess = shard.limits.memory.excess_bytes().saturating_sub(pending);
         if excess == 0 || !shard.takes_evictions() {
             return;
         }
         let wanted = excess + (settings.maxmemory_bytes / HEADROOM_DIVISOR).min(HEADROOM_BYTES_MAX);
         // The time limit lets writes run between evictions. If writes are waiting for memory, the limit would only
         // delay them.
-        let limit_ns = if shard.memory.is_claimed() { u64::MAX } else { time_limit_ns(tenacity) };
+        let limit_ns = if shard.limits.memory.is_claimed() { u64::MAX } else { time_limit_ns(tenacity) };
         let until_ns = clock.monotonic_ns().saturating_add(limit_ns);
         let (mut payload, mut keys, mut bytes) = (Vec::new(), 0, 0);
         entry::begin(&mut payload);
-        let data = shard.data.read();
+        let data = shard.data.blocking().read();
         if data.import.is_some() {
             return;
         }
@@ -129,7 +129,7 @@ impl Evictor {
         // The next entries remove keys that have expired, which frees memory too.
         let has_expired = data.next_expiry_ms().is_some_and(|expires_at_ms| expires_at_ms <= data.clock_ms());
         drop(data);
-        shard.memory.record_victims(keys > 0 || pending > 0 || has_expired);
+        shard.limits.memory.record_victims(keys > 0 || pending > 0 || has_expired);
         if keys > 0 {
             shard.propose_evictions(Batch::of_evictions(
                 payload,

@@ -41,9 +41,9 @@ impl Replica {
     /// On a follower: whether a read has to call [`Self::catch_up`] first.
     pub fn must_catch_up(&self) -> bool {
         let Some(group) = self.group() else { return false };
-        let (applied, held) = (self.shard.applied_index(), group.last_index());
+        let (applied, held) = (self.shard.applied.index(), group.last_index());
         // While a slow script holds the data lock, reads wait for the lock or get -BUSY.
-        if applied >= held || self.shard.slow_script_since_ns().is_some() {
+        if applied >= held || self.shard.data.slow_script_since_ns().is_some() {
             return false;
         }
         let committed = group.commit_index();
@@ -69,7 +69,7 @@ impl Replica {
     /// Whether to ask the leader for its commit index: there is a leader, and no such query has timed out at this
     /// commit index.
     fn may_ask(&self, committed: u64) -> bool {
-        self.shard.serving_state() != ServingState::Leaderless
+        self.shard.role.serving_state() != ServingState::Leaderless
             && self.read_timeouts.leader_at.load(Ordering::Relaxed) != committed
     }
 
@@ -79,11 +79,11 @@ impl Replica {
         let asking = async {
             // Without an answer, any of the entries may be committed. The leader's next commit notice will show which.
             let committed = group.ask_commit_index().await.unwrap_or(held);
-            self.shard.applied_up_to(committed).await;
+            self.shard.applied.reaches(committed).await;
         };
         tokio::select! {
             biased;
-            () = self.shard.applied_up_to(held) => (),
+            () = self.shard.applied.reaches(held) => (),
             () = asking => (),
         }
     }
@@ -91,12 +91,12 @@ impl Replica {
     /// Waits until the committed entries up to `index` are applied. Returns false if a slow script is among them.
     async fn apply_committed(&self, index: u64) -> bool {
         let until = Instant::now() + APPLY_TIMEOUT;
-        while timeout(SCRIPT_POLL_INTERVAL, self.shard.applied_up_to(index)).await.is_err() {
-            if self.shard.slow_script_since_ns().is_some() {
+        while timeout(SCRIPT_POLL_INTERVAL, self.shard.applied.reaches(index)).await.is_err() {
+            if self.shard.data.slow_script_since_ns().is_some() {
                 return false;
             }
             if Instant::now() >= until {
-                self.read_timeouts.apply_at.store(self.shard.applied_index(), Ordering::Relaxed);
+                self.read_timeouts.apply_at.store(self.shard.applied.index(), Ordering::Relaxed);
                 break;
             }
         }

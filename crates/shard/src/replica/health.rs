@@ -19,7 +19,7 @@ impl Replica {
 
     /// Whether the replica's disk would take its writes as a leader.
     pub fn can_write(&self) -> bool {
-        !self.shard.disk.refuses_writes() && self.group().and_then(Group::disk_fault).is_none()
+        !self.shard.limits.disk.refuses_writes() && self.group().and_then(Group::disk_fault).is_none()
     }
 
     /// Whether the replica could serve all commands as a leader.
@@ -44,7 +44,7 @@ impl Replica {
 
     /// Ends the time in which index builds count for [`Self::is_building_indexes`], once the replica has caught up.
     pub(crate) fn check_warm(&self, group: &Group) {
-        let is_current = || self.is_in_touch() && self.shard.applied_index() + CURRENT_ENTRIES >= group.commit_index();
+        let is_current = || self.is_in_touch() && self.shard.applied.index() + CURRENT_ENTRIES >= group.commit_index();
         if !self.shard.health.is_warm.load(Relaxed) && is_current() && !self.is_building_indexes() {
             self.shard.health.is_warm.store(true, Relaxed);
         }

@@ -43,8 +43,9 @@ fn checksum(bytes: &[u8]) -> u64 {
 impl Replica {
     /// Summarises the current data.
     pub fn probe(&self) -> Probe {
-        let (term, sequence) = if self.shard.is_loading_snapshot() { (0, None) } else { self.shard.last_applied() };
-        let data = self.shard.data.read();
+        let (term, sequence) =
+            if self.shard.data.is_loading_snapshot() { (0, None) } else { self.shard.batches.last_applied() };
+        let data = self.shard.data.blocking().read();
         Probe {
             term,
             sequence,
@@ -54,7 +55,7 @@ impl Replica {
             reply_table: checksum(&self.shard.reply_table.lock().encode()),
             transaction_table: checksum(&data.transactions.encode()),
             prepared: data.transactions.prepared().count(),
-            queued_locks: self.shard.lock_queue.lock_count_and_age().0,
+            queued_locks: self.shard.transactions.lock_queue.lock_count_and_age().0,
             commits: data.transactions.commits().len(),
             fence: data.fence.version(),
             functions: data.functions_version(),
@@ -63,7 +64,7 @@ impl Replica {
 
     /// The slots that this replica serves, according to its own log.
     pub fn slots(&self) -> SlotSet {
-        match &self.shard.data.read().fence {
+        match &self.shard.data.blocking().read().fence {
             Fence::All => SlotSet::all(),
             Fence::Slots(fenced) => fenced.slots.clone(),
         }

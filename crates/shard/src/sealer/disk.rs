@@ -11,26 +11,26 @@ use crate::replica::host::ReplicaHost;
 use crate::shard::Shard;
 
 fn data_bytes(shard: &Shard) -> u64 {
-    shard.data_bytes.load(Ordering::Relaxed)
+    shard.applied.data_bytes()
 }
 
 /// Measures the free space, and limits the length of the log accordingly. Called before each batch, because fast writes
 /// fill a small disk within a second.
 pub(super) fn measure(node: &impl ReplicaHost, shard: &Shard, group: &Group) {
     if let Some(disk) = node.disk_space() {
-        shard.disk.measure(disk, data_bytes(shard));
-        group.limit_log(shard.disk.log_bytes_max());
+        shard.limits.disk.measure(disk, data_bytes(shard));
+        group.limit_log(shard.limits.disk.log_bytes_max());
     }
 }
 
 /// Warns if the disk is nearly full, and requests snapshots that make space. Called every second.
 pub(super) fn handle_low_space<H: ReplicaHost>(node: &Arc<H>, replica: &Arc<Replica>, group: &Group) {
     let Some(disk) = node.disk_space() else { return };
-    let (shard, gauge) = (&replica.shard, &replica.shard.disk);
+    let (shard, gauge) = (&replica.shard, &replica.shard.limits.disk);
     let (attempts, log_bytes) = (group.snapshot_attempts(), replica.status().log_bytes);
     gauge.record_snapshot(attempts.newest, attempts.newest_bytes, data_bytes(shard), log_bytes);
     gauge.record_log_length(log_bytes);
-    let next = |shard: &Shard| shard.disk.next_snapshot_bytes(data_bytes(shard));
+    let next = |shard: &Shard| shard.limits.disk.next_snapshot_bytes(data_bytes(shard));
     let all_bytes: u64 = node.replicas().iter().map(|replica| next(&replica.shard)).sum();
     gauge.others_bytes.store(all_bytes.saturating_sub(next(shard)), Ordering::Relaxed);
     gauge.measure(disk, data_bytes(shard));
@@ -84,6 +84,7 @@ impl FaultHandler {
         }
         replica
             .shard
+            .limits
             .disk
             .is_directory_moved
             .store(matches!(fault, Some(DiskFault::Moved(_) | DiskFault::Damaged(_))), Ordering::Relaxed);
@@ -99,7 +100,7 @@ impl FaultHandler {
             has_handed_over.store(false, Ordering::Relaxed);
             return group.decline_leadership(is_fenced);
         }
-        let (status, is_full) = (replica.status(), replica.shard.disk.is_full());
+        let (status, is_full) = (replica.status(), replica.shard.limits.disk.is_full());
         let may_transfer = replica.leads() && !replica.is_transferring_leadership() && status.voters.len() > 1;
         let transfers = may_transfer && (is_full || replica.has_fit_successor(&**node));
         if transfers && !has_handed_over.swap(true, Ordering::Relaxed) {

@@ -43,8 +43,7 @@ impl BatchOwner {
         let batch = self.ticket.batch.lock().take()?;
         self.is_taken = true;
         let ordinal = batch.ordinal.expect("a batch in an entry was sealed");
-        let last = self.shard.took_effect.swap(ordinal, Ordering::Relaxed);
-        assert!(last < ordinal, "batch {ordinal} takes effect behind batch {last}");
+        self.shard.batches.record_effect(ordinal);
         Some(batch)
     }
 
@@ -79,13 +78,13 @@ impl BatchOwner {
 impl ProposalOwner for BatchOwner {
     fn committed(&mut self, _: LogId) {
         if let Some(since) = self.in_flight_since {
-            self.shard.stats.commit_latency.record(since.elapsed(), 1);
+            self.shard.stats.node.commit_latency.record(since.elapsed(), 1);
         }
         self.land();
     }
 
     fn rejected(mut self, reason: Rejection) {
-        self.shard.open.lock().is_rejected = true;
+        self.shard.batches.open.lock().is_rejected = true;
         match reason {
             Rejection::NotLeader | Rejection::NoLease => self.shard.hold_again(&self.ticket),
             Rejection::Stopping => {
@@ -100,7 +99,7 @@ impl ProposalOwner for BatchOwner {
 impl Drop for BatchOwner {
     fn drop(&mut self) {
         self.land();
-        if self.shard.is_closing() {
+        if self.shard.role.is_closing() {
             self.shard.uncertain(&self.ticket);
         }
         if !self.is_adopted {

@@ -1,12 +1,14 @@
 //! Handles a shard's blocked commands ([`crate::blocked`]) when keys change, leadership changes or clients disconnect.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use keyspace::{Context, Keyspace, ValueType};
+use parking_lot::Mutex;
 use resp::ArgumentRanges;
 use slot::Slot;
 
+use super::key_waiters::KeyWaiters;
 use super::{AWAIT_MAX_NS, Batch, HOLD_MAX_NS, ServingState, Shard, WriteRefusal};
 use crate::blocked::{
     BlockedCommand, BlockedCommands, BlockedId, DEMOTED, Denied, UNSEEN_ELEMENT_BYTES, UnblockReason, Withdrawn,
@@ -29,25 +31,47 @@ pub enum UnblockOutcome {
 /// A client id that no client has.
 const NOBODY: u64 = 0;
 
-impl Shard {
+/// The commands that wait for keys of a replica.
+pub struct BlockedTable {
+    commands: Mutex<BlockedCommands>,
+    /// The length of `commands`. While it is 0, threads skip that lock.
+    count: AtomicUsize,
+    /// A command was not retried, because one of its keys was locked.
+    pub(crate) has_skipped: AtomicBool,
+    /// The commands that also wait on other shards.
+    pub(crate) key_waiters: KeyWaiters,
+}
+
+impl BlockedTable {
+    pub(super) fn new(commands: BlockedCommands) -> Self {
+        Self {
+            count: AtomicUsize::new(commands.len()),
+            commands: Mutex::new(commands),
+            has_skipped: AtomicBool::new(false),
+            key_waiters: KeyWaiters::default(),
+        }
+    }
+
     /// Whether any command is blocked here.
-    pub(crate) fn has_blocked(&self) -> bool {
-        self.blocked_count.load(Ordering::Acquire) > 0
+    pub(crate) fn is_any(&self) -> bool {
+        self.count.load(Ordering::Acquire) > 0
     }
 
     /// Runs `action` on the table of blocked commands, under its lock.
-    pub(crate) fn with_blocked<T>(&self, action: impl FnOnce(&mut BlockedCommands) -> T) -> T {
-        let mut blocked = self.blocked.lock();
+    pub(crate) fn with<T>(&self, action: impl FnOnce(&mut BlockedCommands) -> T) -> T {
+        let mut blocked = self.commands.lock();
         let result = action(&mut blocked);
-        self.blocked_count.store(blocked.len(), Ordering::Release);
+        self.count.store(blocked.len(), Ordering::Release);
         result
     }
 
     /// How many keys clients wait for, and how many of those keys unblock a client when they are deleted.
     pub fn waited_keys(&self) -> (usize, usize) {
-        if self.has_blocked() { self.blocked.lock().key_counts() } else { (0, 0) }
+        if self.is_any() { self.commands.lock().key_counts() } else { (0, 0) }
     }
+}
 
+impl Shard {
     /// Unblocks a client because it timed out or disconnected. If its command is in flight, the client is unblocked
     /// later, and only if the command finds nothing.
     pub fn withdraw(&self, client: u64, reason: UnblockReason) -> UnblockOutcome {
@@ -61,7 +85,7 @@ impl Shard {
     }
 
     fn end(&self, client: u64, reason: UnblockReason, is_remembered: bool) -> UnblockOutcome {
-        match self.with_blocked(|blocked| blocked.withdraw(client, reason, is_remembered)) {
+        match self.blocked.with(|blocked| blocked.withdraw(client, reason, is_remembered)) {
             Withdrawn::Yes(command, successors) => {
                 let reply = command.reply_when_unblocked(reason);
                 self.make_due(successors);
@@ -76,13 +100,14 @@ impl Shard {
     /// Blocks a client whose command found nothing. If the command may not wait on this replica, returns the error
     /// reply for the client.
     pub(crate) fn block(&self, command: BlockedCommand) -> Result<(), Vec<u8>> {
-        let (added, leads) = self.with_blocked(|blocked| {
-            let added = if self.in_cluster { blocked.block_or_await_redirect(command) } else { blocked.block(command) };
+        let (added, leads) = self.blocked.with(|blocked| {
+            let added =
+                if self.role.in_cluster { blocked.block_or_await_redirect(command) } else { blocked.block(command) };
             (added, blocked.leads())
         });
         if !leads {
             // Wake the sealer, which finds out where to redirect the client.
-            self.due.notify_one();
+            self.batches.due.notify_one();
         }
         added.map_err(|command| self.dismissal(&command))
     }
@@ -90,8 +115,8 @@ impl Shard {
     /// Builds the error for a blocked client that may not wait on this replica any longer. In a cluster the error is a
     /// redirect.
     fn dismissal(&self, command: &BlockedCommand) -> Vec<u8> {
-        if self.in_cluster {
-            command.not_run(&self.not_applied_error(WriteRefusal::ReadOnly, command.slot(), command.route.client))
+        if self.role.in_cluster {
+            command.not_run(&self.role.not_applied_error(WriteRefusal::ReadOnly, command.slot(), command.route.client))
         } else {
             command.not_run(DEMOTED)
         }
@@ -101,7 +126,7 @@ impl Shard {
     /// The caller must pass them to [`Self::make_due`].
     pub(crate) fn ready(&self, keys: &[(u8, Box<[u8]>)], keyspace: &Keyspace) -> Vec<BlockedId> {
         let keys = distinct_keys(keys);
-        self.with_blocked(|blocked| {
+        self.blocked.with(|blocked| {
             let (mut ready, mut element_bytes) = (Vec::new(), None);
             for (database, key) in keys {
                 let mut ids = ready_on(blocked, *database, key, keyspace);
@@ -118,23 +143,23 @@ impl Shard {
     /// Queues these blocked commands for the next batch. They must already be marked for a retry.
     pub(crate) fn make_due(&self, mut due: Vec<BlockedId>) {
         if !due.is_empty() {
-            self.open.lock().due_blocked.append(&mut due);
-            self.due.notify_one();
+            self.batches.open.lock().due_blocked.append(&mut due);
+            self.batches.due.notify_one();
         }
     }
 
     /// Adds blocked commands to a batch that is about to be sealed. Sends an error to the clients that have lost the
     /// ACL permission for their command. Returns the commands that are left for the next batch.
     pub(super) fn place_blocked(&self, batch: &mut Batch, due: Vec<BlockedId>, wall_ms: u64) -> Vec<BlockedId> {
-        let free_bytes = self.headroom.free_bytes();
+        let free_bytes = self.limits.headroom.free_bytes();
         let (mut due, denied) =
-            self.with_blocked(|blocked| (batch.place(blocked, due, free_bytes), blocked.take_denied()));
+            self.blocked.with(|blocked| (batch.place(blocked, due, free_bytes), blocked.take_denied()));
         for Denied { command, revoked, successors } in denied {
             (revoked.log)(wall_ms);
             self.deliver_each([(command.route, command.error(&revoked.error))]);
             if !successors.is_empty() {
                 due.extend(successors);
-                self.due.notify_one();
+                self.batches.due.notify_one();
             }
         }
         due
@@ -142,17 +167,17 @@ impl Shard {
 
     /// Schedules a retry of the blocked commands that can be served by now. Called when this replica begins to lead.
     pub(super) fn resume_blocked(&self) {
-        if self.with_blocked(|blocked| blocked.lead(true)) && self.has_blocked() {
+        if self.blocked.with(|blocked| blocked.lead(true)) && self.blocked.is_any() {
             self.retry_servable_blocked();
         }
     }
 
     /// Schedules a retry of the blocked commands that can be served, now or when the data can be read again.
     pub(super) fn retry_servable_blocked(&self) {
-        let Some(data) = self.try_read_data() else {
-            return self.lock_waiters.retries_blocked.store(true, Ordering::Relaxed);
+        let Some(data) = self.data.try_read() else {
+            return self.data.retries_blocked.store(true, Ordering::Relaxed);
         };
-        let keys = self.with_blocked(|blocked| blocked.all_keys());
+        let keys = self.blocked.with(|blocked| blocked.all_keys());
         let ready = self.ready(&keys, &data);
         drop(data);
         self.make_due(ready);
@@ -161,33 +186,33 @@ impl Shard {
     /// Sends blocked clients an error, unless their command is in flight. In a cluster they stay blocked instead, until
     /// it is known where to redirect them. Called when this replica stops leading.
     pub(super) fn suspend_blocked(&self) {
-        self.with_blocked(|blocked| blocked.lead(false));
-        self.open.lock().due_blocked.clear();
+        self.blocked.with(|blocked| blocked.lead(false));
+        self.batches.open.lock().due_blocked.clear();
         self.dismiss_blocked_unless_leading();
     }
 
     /// Without a cluster, while this replica does not lead: sends an error to the blocked clients whose command is not
     /// in flight.
     pub(super) fn dismiss_blocked_unless_leading(&self) {
-        if self.in_cluster || !self.has_blocked() {
+        if self.role.in_cluster || !self.blocked.is_any() {
             return;
         }
-        let dismissed = self.with_blocked(|blocked| blocked.dismiss_while_demoted());
+        let dismissed = self.blocked.with(|blocked| blocked.dismiss_while_demoted());
         self.deliver_each(dismissed.iter().map(|command| (command.route, command.not_run(DEMOTED))));
     }
 
     /// In a cluster, while this replica does not lead: redirects blocked clients if the new leader of their slot is
     /// known.
     pub(super) fn redirect_blocked(&self) {
-        let Some(redirect) = self.redirect.get().filter(|_| self.has_blocked()) else { return };
-        let slots = self.with_blocked(|blocked| blocked.slots_awaiting_redirect());
+        let Some(redirect) = self.role.redirect.get().filter(|_| self.blocked.is_any()) else { return };
+        let slots = self.blocked.with(|blocked| blocked.slots_awaiting_redirect());
         let redirections: BTreeMap<Slot, String> =
             slots.into_iter().filter_map(|slot| Some((slot, redirect(slot, NOBODY)?))).collect();
         if redirections.is_empty() {
             return;
         }
         let dismissed =
-            self.with_blocked(|blocked| blocked.dismiss_awaiting_redirect(|slot| redirections.contains_key(&slot)));
+            self.blocked.with(|blocked| blocked.dismiss_awaiting_redirect(|slot| redirections.contains_key(&slot)));
         let told = |command: &BlockedCommand| {
             let slot = command.slot()?;
             let redirection = redirect(slot, command.route.client).or_else(|| redirections.get(&slot).cloned())?;
@@ -199,24 +224,24 @@ impl Shard {
     /// Redirects blocked clients like [`Self::redirect_blocked`]. If no leader is known for too long, the clients get
     /// CLUSTERDOWN. The sealer calls this periodically.
     pub(super) fn redirect_or_fail_blocked(&self, now_ns: u64) {
-        if !self.in_cluster || !self.has_blocked() {
+        if !self.role.in_cluster || !self.blocked.is_any() {
             return;
         }
         self.redirect_blocked();
-        let after_ns = if self.serving_state() == ServingState::Awaiting { AWAIT_MAX_NS } else { HOLD_MAX_NS };
-        let dismissed = self.with_blocked(|blocked| blocked.dismiss_overdue(now_ns, after_ns));
+        let after_ns = if self.role.serving_state() == ServingState::Awaiting { AWAIT_MAX_NS } else { HOLD_MAX_NS };
+        let dismissed = self.blocked.with(|blocked| blocked.dismiss_overdue(now_ns, after_ns));
         self.deliver_each(dismissed.iter().map(|command| (command.route, command.not_run(commands::CLUSTER_DOWN))));
     }
 
     /// Whether blocked clients wait to be redirected.
     pub(super) fn has_blocked_awaiting_redirect(&self) -> bool {
-        self.has_blocked() && self.blocked.lock().has_awaiting_redirect()
+        self.blocked.is_any() && self.blocked.with(|blocked| blocked.has_awaiting_redirect())
     }
 
     /// Unblocks all clients with this error, because the cluster is down.
     pub fn unblock_all(&self, why: &str) {
-        if self.has_blocked() {
-            let dismissed = self.with_blocked(|blocked| blocked.dismiss(|_| true));
+        if self.blocked.is_any() {
+            let dismissed = self.blocked.with(|blocked| blocked.dismiss(|_| true));
             self.deliver_each(dismissed.iter().map(|command| (command.route, command.not_run(why))));
         }
     }
@@ -225,26 +250,30 @@ impl Shard {
     /// and no error is sent. The connections then handle their own clients, and close once every client that can be
     /// redirected has been redirected.
     pub(super) fn close_blocked(&self, with_node: bool) {
-        let dismissed = self.with_blocked(|blocked| {
+        let dismissed = self.blocked.with(|blocked| {
             blocked.close();
             if with_node { Vec::new() } else { blocked.dismiss(|_| true) }
         });
-        self.open.lock().due_blocked.clear();
+        self.batches.open.lock().due_blocked.clear();
         self.deliver_each(dismissed.iter().map(|command| (command.route, self.dismissal(command))));
     }
 
     /// Redirects the blocked clients whose keys another shard now serves. Clients on a slot that is closed for a
     /// migration keep waiting. Called when the fence has changed.
     pub(crate) fn redirect_fenced_out(&self, data: &Data) {
-        if !self.has_blocked() {
+        if !self.blocked.is_any() {
             return;
         }
         let is_outside = |command: &BlockedCommand| {
             command.slots().into_iter().any(|slot| !data.serves(slot) && !data.migrations.is_closed(slot))
         };
-        let dismissed = self.with_blocked(|blocked| blocked.dismiss(is_outside));
+        let dismissed = self.blocked.with(|blocked| blocked.dismiss(is_outside));
         let told = |command: &BlockedCommand| {
-            command.not_run(&self.not_applied_error(WriteRefusal::SlotNotServed, command.slot(), command.route.client))
+            command.not_run(&self.role.not_applied_error(
+                WriteRefusal::SlotNotServed,
+                command.slot(),
+                command.route.client,
+            ))
         };
         self.deliver_each(dismissed.iter().map(|command| (command.route, told(command))));
     }
@@ -253,7 +282,7 @@ impl Shard {
     /// if this replica still leads.
     pub(super) fn put_back_blocked(&self, batch: &Batch) {
         let mut due = Vec::new();
-        let told: Vec<(Route, Vec<u8>)> = self.with_blocked(|blocked| {
+        let told: Vec<(Route, Vec<u8>)> = self.blocked.with(|blocked| {
             let mut told = Vec::new();
             for id in batch.blocked() {
                 if let Some((command, reason)) = blocked.put_back(id) {
@@ -261,7 +290,7 @@ impl Shard {
                     told.extend(command.reply_when_unblocked(reason).map(|reply| (command.route, reply)));
                 } else if blocked.leads() {
                     due.extend(Some(id).filter(|_| blocked.make_due(id)));
-                } else if self.in_cluster {
+                } else if self.role.in_cluster {
                     // The command stays at its old position until its client is redirected.
                 } else if let Some(command) = blocked.remove(id) {
                     told.push((command.route, command.not_run(DEMOTED)));
@@ -277,7 +306,7 @@ impl Shard {
     /// may have popped an element.
     pub(super) fn lose_blocked(&self, batch: &Batch) {
         let mut due = Vec::new();
-        let lost: Vec<_> = self.with_blocked(|blocked| {
+        let lost: Vec<_> = self.blocked.with(|blocked| {
             let lost: Vec<_> = batch.blocked().filter_map(|id| blocked.remove(id)).collect();
             // Retry the next waiting commands: if the batch had no effect after all, the elements are still there for
             // them.
@@ -290,7 +319,7 @@ impl Shard {
 
     /// Sends a buffer of replies to the inbox of this connection's I/O thread.
     pub(crate) fn deliver_to(&self, route: Route, delivery: Delivery) {
-        self.inboxes[usize::from(route.io)].deliver(delivery);
+        self.batches.inboxes[usize::from(route.io)].deliver(delivery);
     }
 
     /// Gives replies to clients that were blocked.

@@ -20,7 +20,7 @@ impl Shard {
         if entries.iter().all(|entry| entry.owner.is_some()) {
             return;
         }
-        let open = self.open.lock();
+        let open = self.batches.open.lock();
         for entry in entries.iter_mut().filter(|entry| entry.owner.is_none()) {
             let Some(payload) = &entry.payload else { continue };
             let is_its_batch = |ticket: &&Arc<OutstandingBatch>| {
@@ -37,7 +37,7 @@ impl Shard {
     pub(crate) fn settle_earlier_terms(&self, term: u64) {
         let lost = self.tickets_where(|ticket| ticket.term < term);
         lost.iter().for_each(|ticket| self.hold_again(ticket));
-        if !lost.is_empty() && self.serving_state() == ServingState::Following {
+        if !lost.is_empty() && self.role.serving_state() == ServingState::Following {
             self.refuse_unproposed(WriteRefusal::ReadOnly);
         }
         // A blocked command may have come back from its entry without an element.
@@ -50,6 +50,6 @@ impl Shard {
     }
 
     fn tickets_where(&self, is_meant: impl Fn(&Arc<OutstandingBatch>) -> bool) -> Vec<Arc<OutstandingBatch>> {
-        self.open.lock().tickets.iter().filter(|ticket| is_meant(ticket)).cloned().collect()
+        self.batches.open.lock().tickets.iter().filter(|ticket| is_meant(ticket)).cloned().collect()
     }
 }

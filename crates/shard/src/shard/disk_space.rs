@@ -20,7 +20,7 @@ impl DiskReservation {
     /// Reserves space for commands of this length; `None` if they are too short to matter.
     pub fn new(shard: &Arc<Shard>, bytes: usize) -> Option<Self> {
         (bytes >= EXPECTED_BYTES_MIN).then(|| {
-            shard.disk.expected_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+            shard.limits.disk.expected_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
             Self { shard: Arc::clone(shard), bytes: bytes as u64 }
         })
     }
@@ -28,14 +28,14 @@ impl DiskReservation {
 
 impl Drop for DiskReservation {
     fn drop(&mut self) {
-        self.shard.disk.expected_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.shard.limits.disk.expected_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
 impl Shard {
     /// An upper bound for the total size of the next snapshots of all replicas on this node.
     pub fn next_snapshots_bytes(&self) -> u64 {
-        self.disk.next_snapshot_bytes(self.data_bytes.load(Ordering::Relaxed))
-            + self.disk.others_bytes.load(Ordering::Relaxed)
+        self.limits.disk.next_snapshot_bytes(self.applied.data_bytes())
+            + self.limits.disk.others_bytes.load(Ordering::Relaxed)
     }
 }

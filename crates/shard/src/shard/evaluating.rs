@@ -33,40 +33,40 @@ pub(crate) struct Evaluated {
 impl Shard {
     /// The slow script that this leader evaluates. Writes wait for it, and reads do not.
     pub fn evaluated_script(&self) -> Option<Arc<RunningScript>> {
-        let EvaluatedScript { is_any, script } = &self.evaluated_script;
+        let EvaluatedScript { is_any, script } = &self.batches.evaluated_script;
         is_any.load(Ordering::Relaxed).then(|| script.lock().clone())?
     }
 
     pub(crate) fn set_evaluated_script(&self, script: Option<Arc<RunningScript>>) {
-        self.evaluated_script.is_any.store(script.is_some(), Ordering::Relaxed);
-        *self.evaluated_script.script.lock() = script;
+        self.batches.evaluated_script.is_any.store(script.is_some(), Ordering::Relaxed);
+        *self.batches.evaluated_script.script.lock() = script;
     }
 
     /// Whether this replica still wants to propose what it evaluates.
     pub(crate) fn awaits_evaluation(&self) -> bool {
-        self.serving_state() == ServingState::Leading && !self.is_closing()
+        self.role.serving_state() == ServingState::Leading && !self.role.is_closing()
     }
 
     /// Returns the proposals that replace an evaluated batch. Without a result the batch has had no effect, and is
     /// treated like one that Raft has rejected.
     pub(crate) fn end_evaluation(self: &Arc<Self>, sealed: Sealed, result: Option<Evaluated>) -> Vec<Sealed> {
         let Sealed { mut owner, term, .. } = sealed;
-        self.open.lock().is_evaluating = false;
+        self.batches.open.lock().is_evaluating = false;
         let entries = result.and_then(|Evaluated { parts, entry, outcomes, .. }| {
             // The batch is gone if its clients have timed out.
             owner.with_batch(|batch| batch.set_evaluated(entry.clone(), outcomes))?;
             Some((parts, entry))
         });
         let Some((parts, entry)) = entries else {
-            owner.rejected(if self.is_closing() { Rejection::Stopping } else { Rejection::NotLeader });
-            if self.serving_state() == ServingState::Following {
+            owner.rejected(if self.role.is_closing() { Rejection::Stopping } else { Rejection::NotLeader });
+            if self.role.serving_state() == ServingState::Following {
                 self.refuse_unproposed(WriteRefusal::ReadOnly);
             }
             return Vec::new();
         };
         let bytes = entry.len() + parts.iter().map(Bytes::len).sum::<usize>();
         owner.restart(bytes);
-        self.disk.record_batch(bytes);
+        self.limits.disk.record_batch(bytes);
         let mut proposals: Vec<_> = parts.into_iter().map(|part| self.seal_part(part, term)).collect();
         proposals.push(Sealed { payload: entry, owner, term, evaluation: None });
         proposals
@@ -74,7 +74,7 @@ impl Shard {
 
     /// Counts an entry with a part of a batch's effects. No client waits for it.
     fn seal_part(self: &Arc<Self>, payload: Bytes, term: u64) -> Sealed {
-        self.open.lock().count_entry();
+        self.batches.open.lock().count_entry();
         let ticket = OutstandingBatch { bytes: AtomicUsize::new(0), batch: Mutex::new(None), sealed_ns: 0, term };
         Sealed { payload, owner: BatchOwner::new(Arc::clone(self), Arc::new(ticket)), term, evaluation: None }
     }

@@ -32,19 +32,20 @@ pub(crate) struct Failure {
 impl Shard {
     /// Whether the shard replicates from an external server, or is about to. Clients cannot change the data then.
     pub fn follows_source(&self) -> bool {
-        self.imported.has_source.load(Ordering::Relaxed) || self.imported.is_importing.load(Ordering::Relaxed)
+        self.applied.import.has_source.load(Ordering::Relaxed)
+            || self.applied.import.is_importing.load(Ordering::Relaxed)
     }
 
     /// With `true`, starts to refuse writes, because the shard will replicate from an external server. With `false`,
     /// accepts writes again as soon as no import is running.
     pub fn follow_source(&self, follows: bool) {
-        self.imported.has_source.store(follows, Ordering::Relaxed);
+        self.applied.import.has_source.store(follows, Ordering::Relaxed);
     }
 
     /// Proposes an entry of an import, ahead of the open batch. The entry takes effect only if it is the next one of
     /// its import.
     pub(crate) fn propose_imported(&self, import: Batch) {
         self.hold(import);
-        self.due.notify_one();
+        self.batches.due.notify_one();
     }
 }

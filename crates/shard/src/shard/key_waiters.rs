@@ -66,7 +66,7 @@ impl KeyWaiters {
 
 impl Drop for PlaceInLine {
     fn drop(&mut self) {
-        let waiters = &self.shard.key_waiters;
+        let waiters = &self.shard.blocked.key_waiters;
         let mut lines = waiters.lines.lock();
         // Give up the reference under the lock, so that the last of a line sees that it is the last.
         if Arc::strong_count(&std::mem::take(&mut self.line)) == 2 {
@@ -85,8 +85,8 @@ impl Shard {
         (spec, arguments): (&Spec, Arguments<'_>),
     ) -> PlaceInLine {
         let id = (usize::from(database), key, competes_for(spec, arguments));
-        let line = Arc::clone(self.key_waiters.lines.lock().entry(id.clone()).or_default());
-        self.key_waiters.is_any.store(true, Ordering::Release);
+        let line = Arc::clone(self.blocked.key_waiters.lines.lock().entry(id.clone()).or_default());
+        self.blocked.key_waiters.is_any.store(true, Ordering::Release);
         let mut place = PlaceInLine { shard: Arc::clone(self), id, line, first: None };
         if place.id.2.is_some() {
             place.first = Some(Arc::clone(&place.line.first).lock_owned().await);
@@ -94,10 +94,11 @@ impl Shard {
         loop {
             let changed = place.line.changed.notified();
             let is_over = self
-                .read_data_within(POLL_EVERY)
+                .data
+                .read_within(POLL_EVERY)
                 .await
                 .is_some_and(|data| has_reply(&data, &place.id, spec, arguments));
-            if is_over || self.serving_state() != ServingState::Leading {
+            if is_over || self.role.serving_state() != ServingState::Leading {
                 break;
             }
             // The key is checked again after a notification and after the timeout alike.

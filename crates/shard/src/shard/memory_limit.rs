@@ -23,28 +23,25 @@ const COPIES_IN_FLIGHT: u64 = 4;
 impl Shard {
     /// The usage that is compared with `maxmemory`: the data, plus the memory of an empty shard.
     pub fn used_bytes(&self) -> u64 {
-        self.data_bytes.load(Ordering::Relaxed) + EMPTY_BYTES
+        self.applied.data_bytes() + EMPTY_BYTES
     }
 
     /// Whether evictions can be proposed at the moment.
     pub(crate) fn takes_evictions(&self) -> bool {
-        let open = self.open.lock();
+        let open = self.batches.open.lock();
         open.evictions.is_none() && open.held.is_empty() && !open.paused
     }
 
     /// Resets the shard's counters, for CONFIG RESETSTAT.
     pub fn reset_stats(&self) {
-        let counters =
-            [&self.expired, &self.expired_fields, &self.freed, &self.popped_for_nobody, &self.memory.evicted];
-        for counter in counters {
-            counter.store(0, Ordering::Relaxed);
-        }
+        self.stats.reset();
+        self.limits.memory.evicted.store(0, Ordering::Relaxed);
     }
 
     /// Proposes evictions, ahead of the open batch.
     pub(crate) fn propose_evictions(&self, evictions: Batch) {
-        self.open.lock().evictions = Some(evictions);
-        self.due.notify_one();
+        self.batches.open.lock().evictions = Some(evictions);
+        self.batches.due.notify_one();
     }
 }
 
@@ -75,14 +72,14 @@ impl MemoryReservation {
 
     /// Reserves the most that a command may add, if that fits easily below `maxmemory` and into the headroom.
     pub fn reserve_if_ample(&mut self, shard: &Arc<Shard>, bytes: u64) -> bool {
-        if !shard.headroom.reserve_if_ample(bytes) {
+        if !shard.limits.headroom.reserve_if_ample(bytes) {
             return false;
         }
-        let fits = shard.memory.reserve_if_ample(bytes);
+        let fits = shard.limits.memory.reserve_if_ample(bytes);
         if fits {
             self.add(shard, bytes, bytes);
         } else {
-            shard.headroom.release(bytes);
+            shard.limits.headroom.release(bytes);
         }
         fits
     }
@@ -90,15 +87,15 @@ impl MemoryReservation {
     /// Reserves the most that search indexes need for a write of this length, if that fits easily into the headroom.
     /// Indexes do not count towards `maxmemory`.
     pub fn reserve_for_indexes(&mut self, shard: &Arc<Shard>, length: usize) -> bool {
-        self.reserve_for_worst_case(shard, shard.headroom.index_bytes_max(length))
+        self.reserve_for_worst_case(shard, shard.limits.headroom.index_bytes_max(length))
     }
 
     /// Reserves what values may add by changing their encoding, if that fits below `maxmemory` and into the headroom.
     pub fn reserve_for_conversions(&mut self, shard: &Arc<Shard>, bytes: u64) -> bool {
-        if bytes == 0 || !shard.memory.is_limited() {
+        if bytes == 0 || !shard.limits.memory.is_limited() {
             return self.reserve_for_worst_case(shard, bytes);
         }
-        let fits = self.reserve_for_worst_case(shard, bytes) && shard.memory.reserve_for_worst_case(bytes);
+        let fits = self.reserve_for_worst_case(shard, bytes) && shard.limits.memory.reserve_for_worst_case(bytes);
         if fits {
             self.add(shard, bytes, 0);
         }
@@ -109,7 +106,7 @@ impl MemoryReservation {
     pub fn reserve_for_worst_case(&mut self, shard: &Arc<Shard>, bytes: u64) -> bool {
         match bytes {
             0 => (),
-            bytes if shard.headroom.reserve_for_worst_case(bytes) => self.add(shard, 0, bytes),
+            bytes if shard.limits.headroom.reserve_for_worst_case(bytes) => self.add(shard, 0, bytes),
             _ => return false,
         }
         true
@@ -135,19 +132,19 @@ impl MemoryReservation {
         is_cancelled: impl Fn() -> bool,
     ) -> Result<Admission, WriteRefusal> {
         let began_ns = clock.monotonic_ns();
-        let (mut claim, mut used, mut progress_ns) = (None, shard.memory.used_bytes(), began_ns);
+        let (mut claim, mut used, mut progress_ns) = (None, shard.limits.memory.used_bytes(), began_ns);
         while shard.refusal().is_none() && !is_cancelled() {
-            claim = claim.or_else(|| shard.memory.claim(bytes as u64 + self.growth_bytes));
-            let changed = shard.memory.changed();
+            claim = claim.or_else(|| shard.limits.memory.claim(bytes as u64 + self.growth_bytes));
+            let changed = shard.limits.memory.changed();
             let admission = self.reserve(shard, bytes as u64, claim.is_some());
             if admission != Admission::Soon {
                 return Ok(admission);
             }
             let now_ns = clock.monotonic_ns();
-            if std::mem::replace(&mut used, shard.memory.used_bytes()) > used {
+            if std::mem::replace(&mut used, shard.limits.memory.used_bytes()) > used {
                 progress_ns = now_ns;
             }
-            if shard.is_closing() {
+            if shard.role.is_closing() {
                 return Err(WriteRefusal::NoReplicas);
             }
             if now_ns.saturating_sub(began_ns) > HOLD_MAX_NS && !shard.may_free_capacity(now_ns) {
@@ -157,7 +154,7 @@ impl MemoryReservation {
                 return Ok(Admission::No);
             }
             // Wake the sealer: the evictor runs only after an entry, and there may be no other entries.
-            shard.due.notify_one();
+            shard.batches.due.notify_one();
             // Ignore the result: the loop checks again after a notification and after a timeout alike.
             let _ = tokio::time::timeout(ASK_EVERY, changed).await;
         }
@@ -167,16 +164,16 @@ impl MemoryReservation {
     fn reserve(&mut self, shard: &Arc<Shard>, length: u64, has_claim: bool) -> Admission {
         let bytes = length + self.growth_bytes;
         let headroom_bytes = length * COPIES_IN_FLIGHT + self.growth_bytes;
-        let admission = shard.headroom.ask(headroom_bytes);
+        let admission = shard.limits.headroom.ask(headroom_bytes);
         self.lacks_headroom = admission != Admission::Yes;
         if self.lacks_headroom {
             return admission;
         }
-        let admission = shard.memory.ask(bytes, has_claim);
+        let admission = shard.limits.memory.ask(bytes, has_claim);
         if admission == Admission::Yes {
             self.add(shard, bytes, headroom_bytes);
         } else {
-            shard.headroom.release(headroom_bytes);
+            shard.limits.headroom.release(headroom_bytes);
         }
         admission
     }
@@ -199,8 +196,8 @@ impl MemoryReservation {
     pub fn release(&mut self) {
         let Some(shard) = self.shard.take() else { return };
         let bytes = std::mem::take(&mut self.bytes);
-        shard.headroom.release(std::mem::take(&mut self.headroom_bytes));
-        shard.memory.release(bytes);
+        shard.limits.headroom.release(std::mem::take(&mut self.headroom_bytes));
+        shard.limits.memory.release(bytes);
     }
 }
 

@@ -19,8 +19,8 @@ impl Shard {
     /// replace the observer. `is_home` means that the replica is visible to this node's clients even while it does not
     /// lead.
     pub fn report_to(&self, observer: &Arc<dyn ChangeObserver>, is_home: bool) {
-        let is_new = self.observed.observer.set(Arc::clone(observer)).is_ok();
-        if self.observed.is_home.swap(is_home, Ordering::Relaxed) != is_home || is_new {
+        let is_new = self.changes.observed.observer.set(Arc::clone(observer)).is_ok();
+        if self.changes.observed.is_home.swap(is_home, Ordering::Relaxed) != is_home || is_new {
             self.renew_interest();
         }
     }
@@ -28,8 +28,8 @@ impl Shard {
     /// Sets the Pub/Sub subscriber counts and the command names that scripts see while this replica leads. Call it before
     /// clients are served; only the first call has an effect.
     pub fn show_to_scripts(&self, subscribers: &Arc<NodeSubscribers>, renames: &Arc<commands::Renames>) {
-        self.observed.renames.get_or_init(|| Arc::clone(renames));
-        self.observed.subscribers.get_or_init(|| Arc::clone(subscribers));
+        self.changes.observed.renames.get_or_init(|| Arc::clone(renames));
+        self.changes.observed.subscribers.get_or_init(|| Arc::clone(subscribers));
     }
 
     /// Asks the observer again which keyspace events it needs, and tells the keyspace. Call it when the answer may have
@@ -37,23 +37,23 @@ impl Shard {
     /// key misses.
     pub fn renew_interest(&self) {
         // Set the flag BEFORE looking at the apply thread, which checks the flag after its work. So does the sealer.
-        self.lock_waiters.renews_interest.store(true, Ordering::Release);
-        let data = if self.progress.is_working() { self.data.try_write() } else { self.data.try_write_for(LOCK_WAIT) };
+        self.data.renews_interest.store(true, Ordering::Release);
+        let data = self.data.try_write_for(if self.applied.progress.is_working() { Duration::ZERO } else { LOCK_WAIT });
         if let Some(mut data) = data
-            && self.lock_waiters.renews_interest.swap(false, Ordering::AcqRel)
+            && self.data.renews_interest.swap(false, Ordering::AcqRel)
         {
             data.report_events(self.interest().events);
         }
     }
 
     fn is_shown(&self) -> bool {
-        self.observed.is_home.load(Ordering::Relaxed) || self.serving_state() == ServingState::Leading
+        self.changes.observed.is_home.load(Ordering::Relaxed) || self.role.serving_state() == ServingState::Leading
     }
 
     /// The kinds of changes that the observer and the change streams currently need. The observer needs none while
     /// this replica is hidden from clients.
     pub(crate) fn interest(&self) -> Interest {
-        let Some(observer) = self.observed.observer.get() else { return Interest::default() };
+        let Some(observer) = self.changes.observed.observer.get() else { return Interest::default() };
         let mut interest = if self.is_shown() { observer.interest() } else { Interest::default() };
         if self.stream(StreamKind::Events).is_on() {
             (interest.events, interest.entries) = (observer.enabled_events(), true);
@@ -65,30 +65,30 @@ impl Shard {
     /// Passes a report of apply to the change streams and to the observer. Returns the `Gate` that the commands' replies
     /// must wait for, if any.
     pub(crate) fn report(&self, report: Report) -> Option<Gate> {
-        if self.observed.streams.iter().any(ChangeStream::is_on) {
+        if self.changes.observed.streams.iter().any(ChangeStream::is_on) {
             self.stream(StreamKind::Events).record(|buffer| add_events(buffer, &report));
             self.stream(StreamKind::Keys).record(|buffer| buffer.add(pack_keys(&report.steps)));
-            self.observed.streams.iter().for_each(ChangeStream::maybe_stop);
+            self.changes.observed.streams.iter().for_each(ChangeStream::maybe_stop);
             // A hidden replica has collected the changes only for its streams.
             self.is_shown().then_some(())?;
         }
         let is_news =
             report.events.len() + report.steps.len() + report.script_calls.len() > 0 || report.are_events_lost;
-        self.observed.observer.get().filter(|_| is_news)?.observe(report)
+        self.changes.observed.observer.get().filter(|_| is_news)?.observe(report)
     }
 
     /// Reports that any key may have changed.
     pub(crate) fn report_all_changed(&self) {
         let steps = vec![KeyStep::AllChanged];
         self.stream(StreamKind::Keys).record(|buffer| buffer.add(pack_keys(&steps)));
-        if let Some(observer) = self.observed.observer.get() {
+        if let Some(observer) = self.changes.observed.observer.get() {
             // Ignore the returned `Gate`, because there are no replies to delay.
             let _ = observer.observe(Report { steps, ..Report::default() });
         }
     }
 
     fn stream(&self, kind: StreamKind) -> &ChangeStream {
-        &self.observed.streams[kind as usize]
+        &self.changes.observed.streams[kind as usize]
     }
 
     /// Starts a change stream, or renews its lease. `seed` is a random number.
@@ -112,7 +112,7 @@ impl Shard {
         let mut grown = self.stream(kind).watch();
         loop {
             // Read the index BEFORE the stream: apply reports the changes of an entry before it publishes the index.
-            let batch = self.stream(kind).read(cursor, self.applied_index())?;
+            let batch = self.stream(kind).read(cursor, self.applied.index())?;
             if !batch.is_continued || !batch.changes.is_empty() || Instant::now() >= until {
                 return Some(batch);
             }

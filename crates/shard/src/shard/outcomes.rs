@@ -22,7 +22,7 @@ impl Shard {
         let mut overdue = Vec::new();
         let mut refused = Vec::new();
         {
-            let open = &mut *self.open.lock();
+            let open = &mut *self.batches.open.lock();
             open.tickets.retain(|ticket| ticket.is_pending());
             // Large entries need more time, and so do the entries after them.
             let in_flight_mib =
@@ -31,7 +31,8 @@ impl Shard {
             open.fault_timer.record(now_ns, may_commit, is_log_idle, in_flight_mib * STALLED_PER_MIB_NS);
             let too_old = |since_ns: u64, limit_ns: u64| open.fault_timer.is_over(now_ns, since_ns, limit_ns);
             let longer_ns = in_flight_mib * TIMEOUT_PER_MIB_NS;
-            let hold_max_ns = if self.serving_state() == ServingState::Awaiting { AWAIT_MAX_NS } else { HOLD_MAX_NS };
+            let hold_max_ns =
+                if self.role.serving_state() == ServingState::Awaiting { AWAIT_MAX_NS } else { HOLD_MAX_NS };
             let (uncertain_after_ns, hold_max_ns) = (UNCERTAIN_AFTER_NS + longer_ns, hold_max_ns + longer_ns);
             // The fault timer stands still on a working leader, where an orphan would otherwise wait forever.
             let is_overdue = |ticket: &&Arc<OutstandingBatch>| match may_commit && ticket.is_orphan() {
@@ -64,12 +65,12 @@ impl Shard {
 
     /// Whether a connection that found the open batch full should wait longer.
     pub fn may_free_capacity(&self, now_ns: u64) -> bool {
-        !self.open.lock().fault_timer.is_over(now_ns, 0, HOLD_MAX_NS)
+        !self.batches.open.lock().fault_timer.is_over(now_ns, 0, HOLD_MAX_NS)
     }
 
     /// Answers all sealed batches with `-UNCERTAIN`, because this replica will not see their entries.
     pub(crate) fn abandon(&self) {
-        let tickets: Vec<_> = self.open.lock().tickets.drain(..).collect();
+        let tickets: Vec<_> = self.batches.open.lock().tickets.drain(..).collect();
         for ticket in tickets {
             self.uncertain(&ticket);
         }
@@ -77,7 +78,7 @@ impl Shard {
 
     pub(super) fn refuse_unproposed(&self, why: WriteRefusal) {
         let (open, held) = {
-            let mut open = self.open.lock();
+            let mut open = self.batches.open.lock();
             (std::mem::take(&mut open.batch), std::mem::take(&mut open.held))
         };
         for batch in held.iter().chain([&open]) {
@@ -88,7 +89,8 @@ impl Shard {
     pub(super) fn uncertain(&self, ticket: &OutstandingBatch) {
         self.answer(ticket, |batch| {
             self.lose_blocked(batch);
-            self.deliver(batch.failed(self.io_threads(), |_, route, reply| route.write_uncertain(reply)));
+            self.batches
+                .deliver(batch.failed(self.batches.io_threads(), |_, route, reply| route.write_uncertain(reply)));
         });
     }
 
@@ -103,13 +105,13 @@ impl Shard {
     /// Sends the error `why` to the clients of a batch that certainly had no effect.
     pub(super) fn refuse(&self, batch: &Batch, why: WriteRefusal) {
         self.put_back_blocked(batch);
-        let refuse = |slot, route, reply: &mut Reply| self.write_not_applied(why, slot, route, reply);
-        self.deliver(batch.failed(self.io_threads(), refuse));
+        let refuse = |slot, route, reply: &mut Reply| self.role.write_not_applied(why, slot, route, reply);
+        self.batches.deliver(batch.failed(self.batches.io_threads(), refuse));
     }
 
     /// Records that a sealed batch is no longer outstanding: it has its replies, or is held to be proposed again.
     pub(super) fn count_answered(&self) {
-        let mut open = self.open.lock();
+        let mut open = self.batches.open.lock();
         open.unanswered -= 1;
         while open.tickets.front().is_some_and(|ticket| ticket.batch.lock().is_none()) {
             open.tickets.pop_front();
@@ -117,31 +119,31 @@ impl Shard {
         let due = open.is_due();
         drop(open);
         if due {
-            self.due.notify_one();
+            self.batches.due.notify_one();
         }
     }
 
     pub(super) fn landed(&self) {
-        let mut open = self.open.lock();
+        let mut open = self.batches.open.lock();
         open.in_flight -= 1;
         open.fault_timer.record_progress();
         let due = open.is_due();
         drop(open);
         if due {
-            self.due.notify_one();
+            self.batches.due.notify_one();
         }
     }
 
     /// Records that an entry's outcome is decided: it was rejected, applied or lost.
     pub(super) fn count_decided(&self, term: u64) {
-        let mut open = self.open.lock();
+        let mut open = self.batches.open.lock();
         if open.leadership == term {
             open.undecided -= 1;
         }
         let due = open.is_due();
         drop(open);
         if due {
-            self.due.notify_one();
+            self.batches.due.notify_one();
         }
     }
 
@@ -156,7 +158,7 @@ impl Shard {
     }
 
     pub(super) fn hold(&self, batch: Batch) {
-        let mut open = self.open.lock();
+        let mut open = self.batches.open.lock();
         // Keep `held` in the order in which the batches were first sealed. Batches come back in that order, except
         // those that apply found out of sequence. Batches that were never sealed come last.
         let position = |batch: &Batch| batch.ordinal.unwrap_or(u64::MAX);

@@ -3,6 +3,8 @@
 //! The thread records its work beforehand, so other threads can name a command that never returns. Only names and
 //! client ids are recorded, because arguments may be secret.
 
+use std::sync::atomic::Ordering;
+
 use parking_lot::Mutex;
 
 use super::Shard;
@@ -65,21 +67,31 @@ impl Shard {
     /// The apply thread calls this before a job, without the data lock.
     pub(crate) fn begin_work(&self, now_ns: u64) {
         self.maybe_measure_usage(now_ns);
-        *self.progress.0.lock() = Some(Work { since_ns: now_ns, command: None, client: None });
+        *self.applied.progress.0.lock() = Some(Work { since_ns: now_ns, command: None, client: None });
     }
 
     /// The apply thread calls this after a job, without the data lock.
     pub(crate) fn end_work(&self) {
-        *self.progress.0.lock() = None;
+        *self.applied.progress.0.lock() = None;
         self.retry_lock_waiters();
-        self.yield_to_readers();
+        self.data.yield_to_readers();
+    }
+
+    /// Repeats the calls that have not got the lock.
+    pub(crate) fn retry_lock_waiters(&self) {
+        if self.data.renews_interest.load(Ordering::Acquire) {
+            self.renew_interest();
+        }
+        if self.data.retries_blocked.swap(false, Ordering::Relaxed) {
+            self.retry_servable_blocked();
+        }
     }
 
     /// Why this replica makes no progress; `None` if it does, or has nothing to do.
     pub fn stall(&self, now_ns: u64) -> Option<Stall> {
-        let work = (*self.progress.0.lock())?;
+        let work = (*self.applied.progress.0.lock())?;
         let passed_ns = now_ns.saturating_sub(work.since_ns);
-        let describe = |id| match self.stats.client_address(id) {
+        let describe = |id| match self.stats.node.client_address(id) {
             address if address.is_empty() => format!("id={id}"),
             address => format!("id={id} addr={address}"),
         };

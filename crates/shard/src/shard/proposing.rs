@@ -2,8 +2,6 @@
 //!
 //! Function libraries and ACL users are replaced as a whole, and only by a newer version.
 
-use std::sync::atomic::Ordering;
-
 use super::Shard;
 use crate::batch::Batch;
 use crate::check::record::{BEGIN, CheckRecord};
@@ -14,49 +12,43 @@ impl Shard {
     /// Proposes settings of the shard.
     pub fn propose_settings(&self, pairs: &[(&'static str, String)], now_ns: u64) {
         self.hold(Batch::of_settings(pairs, now_ns));
-        self.due.notify_one();
-    }
-
-    /// Proposes an entry without commands, unless other entries are in flight.
-    pub fn propose_tick(&self) {
-        self.wants_tick.store(true, Ordering::Relaxed);
-        self.due.notify_one();
+        self.batches.due.notify_one();
     }
 
     /// Proposes the hash function key of the shard's hash tables. It has an effect only on a shard that never had data.
     pub fn propose_hash_key(&self, key: [u64; 2], now_ns: u64) {
         self.hold(Batch::of_hash_key(key, now_ns));
-        self.due.notify_one();
+        self.batches.due.notify_one();
     }
 
     /// Proposes a change of the fence.
     pub fn propose_fence(&self, fence: &FencedSlots, now_ns: u64) {
         self.hold(Batch::of_fence(fence, now_ns));
-        self.due.notify_one();
+        self.batches.due.notify_one();
     }
 
     /// Proposes a replacement of all function libraries.
     pub fn propose_functions(&self, version: u64, payload: &[u8], now_ns: u64) {
         self.hold(Batch::of_functions(version, payload, now_ns));
-        self.due.notify_one();
+        self.batches.due.notify_one();
     }
 
     /// Proposes an entry that records a consumer of the change feed. The entry begins a feed with this id if there is
     /// none. `idle_timeout_ms`: how long the feed continues without consumers; 0 means forever.
     pub fn propose_feed(&self, id: &str, idle_timeout_ms: u64, change: FeedChange, now_ns: u64) {
         self.hold(Batch::of_feed(change, id, idle_timeout_ms, now_ns));
-        self.due.notify_one();
+        self.batches.due.notify_one();
     }
 
     /// Proposes the beginning of a check, or its result. The group must allow [`crate::CHECK_FORMAT`].
     pub fn propose_check(&self, result: Option<&CheckRecord>, now_ns: u64) {
         self.hold(Batch::of_check(&result.map_or_else(|| vec![BEGIN.to_owned()], CheckRecord::to_words), now_ns));
-        self.due.notify_one();
+        self.batches.due.notify_one();
     }
 
     /// Proposes a replacement of all ACL users.
     pub fn propose_users(&self, version: u64, payload: &[u8], now_ns: u64) {
         self.hold(Batch::of_users(version, payload, now_ns));
-        self.due.notify_one();
+        self.batches.due.notify_one();
     }
 }

@@ -25,7 +25,7 @@ const FREE_MEMORY_DIVISOR: u64 = 3;
 impl Shard {
     /// How many bytes of replies the node's free memory allows.
     pub fn reply_bytes_max(&self) -> usize {
-        let bytes = self.headroom.reply_bytes() / FREE_MEMORY_DIVISOR;
+        let bytes = self.limits.headroom.reply_bytes() / FREE_MEMORY_DIVISOR;
         usize::try_from(bytes).unwrap_or(usize::MAX).max(REPLY_BYTES_MIN)
     }
 
@@ -43,7 +43,7 @@ impl Shard {
 
     /// How much memory the node's free memory allows one command for its work, such as sorting.
     pub fn working_bytes_max(&self) -> usize {
-        usize::try_from(self.headroom.reply_bytes() / 2).unwrap_or(usize::MAX).max(2 * REPLY_BYTES_MIN)
+        usize::try_from(self.limits.headroom.reply_bytes() / 2).unwrap_or(usize::MAX).max(2 * REPLY_BYTES_MIN)
     }
 }
 

@@ -1,7 +1,5 @@
 //! What a backend asks of the shard about the requests of proxies. [`crate::exactly_once`] has the rules.
 
-use std::sync::atomic::Ordering;
-
 use resp::Protocol;
 
 use super::{AddOutcome, Shard};
@@ -11,11 +9,6 @@ use crate::exactly_once::table::RequestState;
 use crate::inbox::Route;
 
 impl Shard {
-    /// The time of the last applied entry, in ms since 1970.
-    pub fn log_clock_ms(&self) -> u64 {
-        self.clock_ms.load(Ordering::Relaxed)
-    }
-
     /// The number of sessions in the reply table, and the bytes of their replies.
     pub fn reply_table_usage(&self) -> (usize, usize) {
         self.reply_table.lock().usage()
@@ -26,7 +19,7 @@ impl Shard {
         let mut staged = Staged::default();
         ids.iter().for_each(|id| staged.close_request(*id));
         while !staged.is_empty() {
-            let capacity_freed = self.capacity_freed.notified();
+            let capacity_freed = self.batches.capacity_freed.notified();
             match self.add(&mut staged, Route::NOBODY, Protocol::Resp2) {
                 AddOutcome::Accepted => (),
                 AddOutcome::Full => capacity_freed.await,
@@ -42,8 +35,8 @@ impl Shard {
     pub async fn close_request(&self, id: RequestId) -> RequestState {
         let mut is_proposed = false;
         loop {
-            let advanced = self.advanced.notified();
-            let state = self.reply_table.lock().state(id, self.log_clock_ms());
+            let advanced = self.applied.advanced();
+            let state = self.reply_table.lock().state(id, self.applied.clock_ms());
             if state != RequestState::Open || !is_proposed && !self.propose_closing(&[id]).await {
                 return state;
             }
@@ -55,6 +48,6 @@ impl Shard {
     /// Moves the deadline of a client's blocked command. Returns false if the client has no such command, or if the
     /// command is in flight with its old deadline.
     pub fn extend_blocked_request(&self, client: u64, deadline_ms: u64) -> bool {
-        self.has_blocked() && self.with_blocked(|blocked| blocked.extend_deadline(client, deadline_ms))
+        self.blocked.is_any() && self.blocked.with(|blocked| blocked.extend_deadline(client, deadline_ms))
     }
 }

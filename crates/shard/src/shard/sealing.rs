@@ -50,10 +50,10 @@ pub(crate) struct SealContext {
 impl Shard {
     /// Seals the next batch if one is ready.
     pub(crate) fn seal(self: &Arc<Self>, mut context: SealContext) -> Option<Sealed> {
-        if self.serving_state() != ServingState::Leading || self.is_past_deadline(context.now_ns) {
+        if self.role.serving_state() != ServingState::Leading || self.is_past_deadline(context.now_ns) {
             return None;
         }
-        let mut open = self.open.lock();
+        let mut open = self.batches.open.lock();
         if open.leadership != context.term {
             if open.unanswered > 0 {
                 return None;
@@ -63,14 +63,15 @@ impl Shard {
             open.undecided = 0;
             open.subscribers_version = None;
         }
-        if self.lock_queue.is_all_reserved() {
+        if self.transactions.lock_queue.is_all_reserved() {
             // The clock stands still: see `Shard::stop_clock`.
-            (context.wall_ms, context.is_expiry_behind) = (open.last_now_ms, self.is_removal_behind(open.last_now_ms));
+            (context.wall_ms, context.is_expiry_behind) =
+                (open.last_now_ms, self.applied.is_removal_behind(open.last_now_ms));
         }
         let mut batch = open.next_batch(context)?;
         if batch.is_fresh() && !batch.evicts() && !batch.has_no_clients {
             let due = std::mem::take(&mut open.due_blocked);
-            if self.has_blocked() {
+            if self.blocked.is_any() {
                 open.due_blocked = self.place_blocked(&mut batch, due, context.wall_ms);
             }
         }
@@ -88,10 +89,10 @@ impl Shard {
             }
         }
         open.last_now_ms = open.last_now_ms.max(context.wall_ms);
-        batch.databases = self.open_databases.load(Ordering::Relaxed);
+        batch.databases = self.batches.open_databases.load(Ordering::Relaxed);
         batch.allows_v2 = self.formats.allows(SEMANTICS_FORMAT);
         batch.allows_corrections = self.formats.allows(CORRECTIONS_FORMAT);
-        batch.allows_transactions = self.in_cluster && self.formats.allows(TRANSACTIONS_FORMAT);
+        batch.allows_transactions = self.role.in_cluster && self.formats.allows(TRANSACTIONS_FORMAT);
         let seed = if batch.evicts() { EVICTION_SEED } else { context.seed };
         let evaluation = self.evaluation_of(&batch);
         let needs_trailer = batch.needs_trailer() && evaluation != Some(EvaluationKind::Effects);
@@ -116,10 +117,10 @@ impl Shard {
         });
         open.tickets.push_back(Arc::clone(&ticket));
         drop(open);
-        self.capacity_freed.notify_waiters();
-        self.disk.record_batch(if evaluation.is_some() { 0 } else { payload.len() });
-        self.entries.fetch_add(1, Ordering::Relaxed);
-        self.commands.fetch_add(commands, Ordering::Relaxed);
+        self.batches.capacity_freed.notify_waiters();
+        self.limits.disk.record_batch(if evaluation.is_some() { 0 } else { payload.len() });
+        self.stats.entries.fetch_add(1, Ordering::Relaxed);
+        self.stats.commands.fetch_add(commands, Ordering::Relaxed);
         let owner = BatchOwner::new(Arc::clone(self), ticket);
         Some(Sealed { payload, owner, term: context.term, evaluation })
     }
@@ -136,7 +137,7 @@ impl Shard {
     fn script_inputs(&self, open: &mut PendingBatches, wall_us: u64) -> Vec<u8> {
         let first_us = open.last_now_ms.saturating_mul(1000);
         let time_us = wall_us.clamp(first_us, first_us.saturating_add(999));
-        let subscribers = self.observed.subscribers.get().cloned().unwrap_or_default();
+        let subscribers = self.changes.observed.subscribers.get().cloned().unwrap_or_default();
         let (trailer, version) = ScriptInputs::trailer(time_us, &subscribers, open.subscribers_version);
         open.subscribers_version = version;
         trailer
@@ -144,26 +145,26 @@ impl Shard {
 
     /// Ensures that new entries get a timestamp of at least `log_clock_ms`.
     pub(crate) fn raise_clock(&self, log_clock_ms: u64) {
-        let mut open = self.open.lock();
+        let mut open = self.batches.open.lock();
         open.last_now_ms = open.last_now_ms.max(log_clock_ms);
     }
 
     /// Records whether this replica is the only voter.
     pub(crate) fn set_alone(&self, is_alone: bool) {
-        self.open.lock().is_alone = is_alone;
+        self.batches.open.lock().is_alone = is_alone;
     }
 
     /// Lets rejected batches be sealed again. Called on the sealer's timer, so that a leader without a majority retries
     /// periodically instead of continuously.
     pub(crate) fn retry(&self) {
-        self.open.lock().is_rejected = false;
+        self.batches.open.lock().is_rejected = false;
     }
 
     /// Sets a monotonic time from which on a leader's reads and writes wait for the next call. The caller keeps moving
     /// it, so that a process that was stopped serves nothing before the caller has run again.
     pub fn serve_until(&self, deadline_ns: Option<u64>) {
         if self.health.deadline_ns.swap(deadline_ns.unwrap_or(0), Ordering::Relaxed) != 0 {
-            self.due.notify_one();
+            self.batches.due.notify_one();
         }
     }
 
@@ -175,7 +176,7 @@ impl Shard {
 
     /// Pauses or resumes sealing, for a leader transfer or a shutdown.
     pub fn pause(&self, paused: bool) {
-        self.open.lock().paused = paused;
-        self.due.notify_one();
+        self.batches.open.lock().paused = paused;
+        self.batches.due.notify_one();
     }
 }

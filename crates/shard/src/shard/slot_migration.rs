@@ -41,8 +41,8 @@ impl ClosingSlots {
         let (shard, words) = (&self.shard, slot_migration::close_words(number, &self.slots));
         loop {
             shard.until(|data| data.may_close(&self.slots)).await;
-            shard.open.lock().steps.push_back((Batch::of_step(&[], &words, 0, clock.monotonic_ns()), true));
-            shard.due.notify_one();
+            shard.batches.open.lock().steps.push_back((Batch::of_step(&[], &words, 0, clock.monotonic_ns()), true));
+            shard.batches.due.notify_one();
             // Apply ignores the step if a transaction was prepared in front of it.
             let closed = shard.until(|data| data.migrations.has_closed(number));
             if tokio::time::timeout(CLOSE_AGAIN_AFTER, closed).await.is_ok() {
@@ -55,7 +55,7 @@ impl ClosingSlots {
 impl Drop for ClosingSlots {
     fn drop(&mut self) {
         self.shard.held_slots.end_closing(&self.slots);
-        self.shard.capacity_freed.notify_waiters();
+        self.shard.batches.capacity_freed.notify_waiters();
     }
 }
 
@@ -69,7 +69,7 @@ impl Shard {
     /// Makes later commands on these slots wait until the returned guard is dropped.
     pub fn begin_closing(self: &Arc<Self>, slots: &SlotSet) -> ClosingSlots {
         // Do this under the open batch's lock, so that every command that is added later sees that it must wait.
-        let _open = self.open.lock();
+        let _open = self.batches.open.lock();
         self.held_slots.begin_closing(slots);
         ClosingSlots { shard: Arc::clone(self), slots: slots.clone() }
     }
@@ -80,9 +80,9 @@ impl Shard {
             0 => None,
             // Such keys come from this node itself, if it leads both shards. No follower could receive their entry.
             bytes if bytes > COMMAND_BYTES_MAX => Some(KEY_TOO_LARGE),
-            bytes if !self.memory.can_hold(bytes as u64) => Some(OVER_MAXMEMORY),
-            bytes if bytes as u64 > self.headroom.free_bytes() => Some(OVER_HEADROOM),
-            bytes => (!self.disk.has_space(bytes)).then_some(DISK_FULL),
+            bytes if !self.limits.memory.can_hold(bytes as u64) => Some(OVER_MAXMEMORY),
+            bytes if bytes as u64 > self.limits.headroom.free_bytes() => Some(OVER_HEADROOM),
+            bytes => (!self.limits.disk.has_space(bytes)).then_some(DISK_FULL),
         }
     }
 
@@ -91,9 +91,9 @@ impl Shard {
     pub fn lacks_capacity_for_migration(&self, bytes: u64) -> Option<&'static str> {
         match bytes {
             0 => None,
-            _ if !self.memory.can_hold(bytes) => Some(OVER_MAXMEMORY),
-            _ if bytes > self.headroom.free_bytes() => Some(OVER_HEADROOM),
-            _ => (self.disk.data_growth_bytes.load(Ordering::Relaxed) <= bytes).then_some(DISK_FULL),
+            _ if !self.limits.memory.can_hold(bytes) => Some(OVER_MAXMEMORY),
+            _ if bytes > self.limits.headroom.free_bytes() => Some(OVER_HEADROOM),
+            _ => (self.limits.disk.data_growth_bytes.load(Ordering::Relaxed) <= bytes).then_some(DISK_FULL),
         }
     }
 
@@ -115,28 +115,28 @@ impl Shard {
     }
 
     fn propose_step(&self, step: Batch) -> bool {
-        let mut open = self.open.lock();
+        let mut open = self.batches.open.lock();
         let has_capacity = open.steps.len() < STEPS_MAX;
         if has_capacity {
             open.steps.push_back((step, false));
         }
         drop(open);
-        self.due.notify_one();
+        self.batches.due.notify_one();
         has_capacity
     }
 
     /// Takes a point-in-time view of the data. Returns `None` while a slow command holds the data lock.
     pub fn freeze(&self) -> Option<FrozenKeys> {
-        self.try_read_data().map(|data| FrozenKeys::new(data.freeze()))
+        self.data.try_read().map(|data| FrozenKeys::new(data.freeze()))
     }
 
     /// Waits until the data fulfils a condition.
     pub async fn until(&self, holds: impl Fn(&Data) -> bool) {
         loop {
-            let advanced = self.advanced.notified();
+            let advanced = self.applied.advanced();
             tokio::pin!(advanced);
             advanced.as_mut().enable();
-            if holds(&*self.read_data().await) {
+            if holds(&*self.data.read().await) {
                 return;
             }
             advanced.await;

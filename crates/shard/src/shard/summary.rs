@@ -74,31 +74,8 @@ impl Summary {
         }
     }
 
-    /// The number of keys in all databases.
-    pub fn key_count(&self) -> usize {
-        self.databases.iter().map(|counts| counts.keys).sum()
-    }
-}
-
-impl Shard {
-    /// The summary of the data. It needs no data lock.
-    pub fn summary(&self) -> Summary {
-        self.summary.lock().clone()
-    }
-
-    /// The current usage. During a slow command: the usage shortly before that command.
-    pub fn usage(&self) -> Usage {
-        self.try_read_data().map_or_else(|| self.summary.lock().usage, |data| Usage::of(&data))
-    }
-
-    /// The unfinished import. During a slow command: its state before that command's entry.
-    pub fn import(&self) -> Option<Import> {
-        self.try_read_data().map_or_else(|| self.summary.lock().import.clone(), |data| data.import.clone())
-    }
-
-    pub(crate) fn publish_summary(&self, data: &Data) {
-        let mut summary = self.summary.lock();
-        for (database, counts) in summary.databases.iter_mut().enumerate() {
+    pub(super) fn update(&mut self, data: &Data) {
+        for (database, counts) in self.databases.iter_mut().enumerate() {
             let keys = data.key_count(database);
             if keys > 0 || counts.keys > 0 {
                 let (expiring, mean_at_ms) = data.expiring(database);
@@ -107,16 +84,33 @@ impl Shard {
                 *counts = KeyCounts { keys, expiring, mean_ttl_ms, expiring_hashes };
             }
         }
-        if *summary.fence != data.fence {
-            summary.fence = Arc::new(data.fence.clone());
+        if *self.fence != data.fence {
+            self.fence = Arc::new(data.fence.clone());
         }
-        summary.import.clone_from(&data.import);
+        self.import.clone_from(&data.import);
+    }
+
+    /// The number of keys in all databases.
+    pub fn key_count(&self) -> usize {
+        self.databases.iter().map(|counts| counts.keys).sum()
+    }
+}
+
+impl Shard {
+    /// The current usage. During a slow command: the usage shortly before that command.
+    pub fn usage(&self) -> Usage {
+        self.data.try_read().map_or_else(|| self.applied.summary.lock().usage, |data| Usage::of(&data))
+    }
+
+    /// The unfinished import. During a slow command: its state before that command's entry.
+    pub fn import(&self) -> Option<Import> {
+        self.data.try_read().map_or_else(|| self.applied.summary.lock().import.clone(), |data| data.import.clone())
     }
 
     /// The apply thread calls this before work that may be slow.
     pub(super) fn maybe_measure_usage(&self, now_ns: u64) {
-        let data = self.data.read();
-        let mut summary = self.summary.lock();
+        let data = self.data.blocking().read();
+        let mut summary = self.applied.summary.lock();
         if now_ns >= summary.measured_ns + MEASURE_EVERY_NS || summary.measured_version != data.functions_version() {
             summary.usage = Usage::of(&data);
             summary.measured_ns = now_ns;

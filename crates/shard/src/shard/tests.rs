@@ -1,3 +1,5 @@
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use raft::{LogId, ProposalOwner, Rejection};
 
 use super::open::LARGE_BATCH_COMMANDS;
@@ -22,7 +24,9 @@ fn leading_shard_of_a_cluster() -> (Arc<Shard>, Arc<AtomicBool>) {
     let shard = Arc::new(Shard::new(keyspace, Fence::closed(), Arc::from([Inbox::default()]), Arc::default()));
     let is_known = Arc::new(AtomicBool::new(false));
     let known = Arc::clone(&is_known);
-    shard.redirect_by(Box::new(move |slot, _| known.load(Ordering::Relaxed).then(|| format!("MOVED {slot} there"))));
+    shard
+        .role
+        .redirect_by(Box::new(move |slot, _| known.load(Ordering::Relaxed).then(|| format!("MOVED {slot} there"))));
     shard.set_serving_state(ServingState::Leading);
     (shard, is_known)
 }
@@ -77,10 +81,10 @@ fn what_waits_while_a_hidden_replica_leads_is_redirected_after_the_leader_transf
     add_write(&shard);
     shard.give_up_overdue(1, false);
     shard.give_up_overdue(1 + HOLD_MAX_NS + 1, false);
-    assert_eq!(shard.inboxes[0].take(), "");
+    assert_eq!(shard.batches.inboxes[0].take(), "");
     is_known.store(true, Ordering::Relaxed);
     shard.set_serving_state(ServingState::Following);
-    assert_eq!(shard.inboxes[0].take(), "-MOVED 3432 there\r\n".repeat(3));
+    assert_eq!(shard.batches.inboxes[0].take(), "-MOVED 3432 there\r\n".repeat(3));
     let mut staged = Staged::default();
     staged.write(0, b"*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n");
     assert_eq!(shard.add(&mut staged, ROUTE, Protocol::Resp2), AddOutcome::Refused(WriteRefusal::ReadOnly));
@@ -94,7 +98,7 @@ fn what_waits_for_a_hidden_replica_in_vain_is_told_that_nobody_serves_it() {
     shard.set_serving_state(ServingState::Awaiting);
     shard.give_up_overdue(1, false);
     shard.give_up_overdue(1 + AWAIT_MAX_NS + 1, false);
-    assert_eq!(shard.inboxes[0].take(), format!("-{}\r\n", commands::CLUSTER_DOWN));
+    assert_eq!(shard.batches.inboxes[0].take(), format!("-{}\r\n", commands::CLUSTER_DOWN));
 }
 
 #[test]
@@ -118,7 +122,7 @@ fn apply(shard: &Shard, sealed: Sealed, last: &mut u64) -> Option<u64> {
     if follows {
         *last = header.sequence;
     }
-    shard.applied(1, term, Some(*last));
+    shard.record_applied(1, term, Some(*last));
     owner.finish();
     taken
 }
@@ -128,7 +132,7 @@ fn shard_with_history() -> (Arc<Shard>, u64) {
     let shard = leading_shard();
     let Sealed { mut owner, .. } = shard.seal(SealContext { tick: true, ..context() }).unwrap();
     owner.take();
-    shard.applied(1, 1, Some(0));
+    shard.record_applied(1, 1, Some(0));
     owner.finish();
     (shard, 0)
 }
@@ -156,7 +160,7 @@ fn an_only_voter_overlaps_only_batches_that_are_half_full() {
     let (shard, _) = shard_with_history();
     shard.set_alone(true);
     let _first = seal_large(&shard);
-    while shard.open.lock().batch.bytes() < crate::batch::BATCH_BYTES_MAX / 2 {
+    while shard.batches.open.lock().batch.bytes() < crate::batch::BATCH_BYTES_MAX / 2 {
         assert!(shard.seal(context()).is_none());
         add_write(&shard);
     }
@@ -213,7 +217,7 @@ fn while_the_log_moves_clients_wait_however_slow_it_is() {
         let sealed = shard.seal(SealContext { now_ns: (round + 1) * 50 * second_ns, ..context() }).unwrap();
         assert_eq!(apply(&shard, sealed, &mut last), Some(3 + 2 * round));
     }
-    assert_eq!(shard.inboxes[0].take(), "", "nobody was told of an error");
+    assert_eq!(shard.batches.inboxes[0].take(), "", "nobody was told of an error");
 }
 
 #[test]
@@ -223,7 +227,7 @@ fn a_log_that_stands_still_is_an_error_after_a_minute() {
     add_write(&shard);
     let check = |ms: u64| {
         shard.give_up_overdue(ms * 1_000_000, true);
-        shard.inboxes[0].take()
+        shard.batches.inboxes[0].take()
     };
     assert_eq!((0..=620).map(|tenth| check(100 * tenth)).collect::<String>(), "");
     assert_eq!(check(62_200), format!("-{STALLED}\r\n"), "it was never proposed");
@@ -239,9 +243,9 @@ fn only_the_time_without_a_majority_counts() {
     add_write(&shard);
     (0..30).for_each(|second| shard.give_up_overdue(second * 1_000_000_000, true));
     shard.give_up_overdue(29_000_000_000 + HOLD_MAX_NS, false);
-    assert_eq!(shard.inboxes[0].take(), "");
+    assert_eq!(shard.batches.inboxes[0].take(), "");
     shard.give_up_overdue(29_000_000_001 + HOLD_MAX_NS, false);
-    assert_eq!(shard.inboxes[0].take(), format!("-{NOREPLICAS}\r\n"));
+    assert_eq!(shard.batches.inboxes[0].take(), format!("-{NOREPLICAS}\r\n"));
 }
 
 #[test]
@@ -258,9 +262,9 @@ fn what_is_large_and_what_is_behind_it_is_given_more_time_and_keeps_its_bytes() 
     let behind = seal_large(&shard);
     assert!(large.payload.ends_with(&raw));
     shard.give_up_overdue(UNCERTAIN_AFTER_NS + (LARGE_BYTES >> 20) as u64 * TIMEOUT_PER_MIB_NS, false);
-    assert!(shard.has_large_in_flight(), "another large command waits");
+    assert!(shard.batches.has_large_in_flight(), "another large command waits");
     assert_eq!(apply(&shard, large, &mut last), Some(2));
-    assert!(!shard.has_large_in_flight());
+    assert!(!shard.batches.has_large_in_flight());
     assert_eq!(apply(&shard, behind, &mut last), Some(3));
 }
 
@@ -289,7 +293,7 @@ fn a_deposed_leader_finds_its_batch_in_the_next_leaders_log() {
     assert!(owner.take().is_some(), "apply replies to the batch's clients");
     owner.finish();
     shard.settle_earlier_terms(2);
-    assert_eq!(shard.inboxes[0].take(), "");
+    assert_eq!(shard.batches.inboxes[0].take(), "");
     assert!(shard.is_idle());
 }
 
@@ -299,9 +303,9 @@ fn a_deposed_leader_redirects_once_a_later_term_has_replaced_its_entry() {
     is_known.store(true, Ordering::Relaxed);
     deposed_with_orphan(&shard);
     shard.settle_earlier_terms(1);
-    assert_eq!(shard.inboxes[0].take(), "");
+    assert_eq!(shard.batches.inboxes[0].take(), "");
     shard.settle_earlier_terms(2);
-    assert_eq!(shard.inboxes[0].take(), "-MOVED 3432 there\r\n");
+    assert_eq!(shard.batches.inboxes[0].take(), "-MOVED 3432 there\r\n");
     assert!(shard.is_idle());
 }
 
@@ -311,7 +315,7 @@ fn an_entry_that_a_working_leader_has_lost_does_not_stop_the_shard() {
     add_write(&shard);
     drop(shard.seal(context()).unwrap());
     shard.give_up_overdue(2 + UNCERTAIN_AFTER_NS, true);
-    assert_eq!(shard.inboxes[0].take(), format!("-{UNCERTAIN}\r\n"));
+    assert_eq!(shard.batches.inboxes[0].take(), format!("-{UNCERTAIN}\r\n"));
     add_write(&shard);
     assert!(shard.seal(context()).is_some());
 }
@@ -335,8 +339,8 @@ fn blocked_clients_get_an_error_when_leadership_ends() {
     let shard = leading_shard();
     block(&shard);
     shard.set_serving_state(ServingState::Leaderless);
-    assert!(shard.inboxes[0].take().starts_with("-UNBLOCKED force unblock"));
-    assert!(!shard.has_blocked());
+    assert!(shard.batches.inboxes[0].take().starts_with("-UNBLOCKED force unblock"));
+    assert!(!shard.blocked.is_any());
 }
 
 #[test]
@@ -345,16 +349,16 @@ fn in_a_cluster_who_waits_is_sent_on_as_soon_as_it_is_known_where() {
     block(&shard);
     shard.set_serving_state(ServingState::Leaderless);
     shard.give_up_overdue(1, false);
-    assert_eq!(shard.inboxes[0].take(), "");
+    assert_eq!(shard.batches.inboxes[0].take(), "");
     assert!(!shard.is_idle(), "somebody has to look again");
     is_known.store(true, Ordering::Relaxed);
     shard.give_up_overdue(2, false);
-    assert_eq!(shard.inboxes[0].take(), "-MOVED 7629 there\r\n");
-    assert!(shard.is_idle() && !shard.has_blocked());
+    assert_eq!(shard.batches.inboxes[0].take(), "-MOVED 7629 there\r\n");
+    assert!(shard.is_idle() && !shard.blocked.is_any());
     // This command finds nothing just after the earlier client was redirected.
     block(&shard);
     shard.set_serving_state(ServingState::Following);
-    assert_eq!(shard.inboxes[0].take(), "-MOVED 7629 there\r\n");
+    assert_eq!(shard.batches.inboxes[0].take(), "-MOVED 7629 there\r\n");
 }
 
 #[test]
@@ -367,7 +371,7 @@ fn in_a_cluster_a_blocked_client_keeps_its_position_or_gets_clusterdown() {
     let (context, mut reply) = (keyspace::Context::of_entry(0, 1, 0), resp::Reply::new(Protocol::Resp2));
     // Another leader has applied this push.
     let spec = commands::resolve(arguments).unwrap();
-    commands::run_write(spec, &mut shard.data.write(), arguments, &context, &mut reply);
+    commands::run_write(spec, &mut shard.data.blocking().write(), arguments, &context, &mut reply);
     shard.set_serving_state(ServingState::Leading);
     let _sealed = shard.seal(SealContext { term: 2, ..self::context() }).expect("there is something for it");
     assert_eq!(shard.unblock(ROUTE.client, crate::blocked::UnblockReason::Error), UnblockOutcome::NotYet);
@@ -377,9 +381,9 @@ fn in_a_cluster_a_blocked_client_keeps_its_position_or_gets_clusterdown() {
     shard.set_serving_state(ServingState::Leaderless);
     shard.give_up_overdue(1, false);
     shard.give_up_overdue(1 + HOLD_MAX_NS, false);
-    assert_eq!(shard.inboxes[0].take(), "");
+    assert_eq!(shard.batches.inboxes[0].take(), "");
     shard.give_up_overdue(2 + HOLD_MAX_NS, false);
-    assert_eq!(shard.inboxes[0].take(), format!("-{}\r\n", commands::CLUSTER_DOWN));
+    assert_eq!(shard.batches.inboxes[0].take(), format!("-{}\r\n", commands::CLUSTER_DOWN));
 }
 
 #[test]
@@ -390,10 +394,10 @@ fn what_a_blocked_client_popped_in_a_lost_entry_is_uncertain() {
     let sealed = shard.seal(context()).unwrap();
     assert_eq!(shard.unblock(ROUTE.client, crate::blocked::UnblockReason::Error), UnblockOutcome::NotYet);
     drop(sealed.owner);
-    assert_eq!(shard.inboxes[0].take(), "", "the next leader's log may still have the entry");
+    assert_eq!(shard.batches.inboxes[0].take(), "", "the next leader's log may still have the entry");
     shard.give_up_overdue(2 + UNCERTAIN_AFTER_NS, false);
-    assert_eq!(shard.inboxes[0].take(), format!("-{UNCERTAIN}\r\n").repeat(2));
-    assert!(!shard.has_blocked());
+    assert_eq!(shard.batches.inboxes[0].take(), format!("-{UNCERTAIN}\r\n").repeat(2));
+    assert!(!shard.blocked.is_any());
 }
 
 #[test]
@@ -403,14 +407,14 @@ fn a_blocked_command_whose_entry_is_rejected_keeps_its_position() {
     add_push(&shard);
     shard.seal(context()).unwrap().owner.rejected(Rejection::NoLease);
     shard.give_up_overdue(2 + HOLD_MAX_NS, false);
-    assert_eq!(shard.inboxes[0].take(), format!("-{NOREPLICAS}\r\n"));
+    assert_eq!(shard.batches.inboxes[0].take(), format!("-{NOREPLICAS}\r\n"));
     // The blocked command is retried, because there may already be an element for it.
     shard.retry();
     let again = shard.seal(context()).unwrap();
     assert_eq!(shard.unblock(ROUTE.client, crate::blocked::UnblockReason::Error), UnblockOutcome::NotYet);
     drop(again);
     shard.close();
-    assert!(shard.inboxes[0].take().starts_with("-UNCERTAIN"));
+    assert!(shard.batches.inboxes[0].take().starts_with("-UNCERTAIN"));
 }
 
 #[test]
@@ -435,7 +439,7 @@ fn subscribers_are_sent_whole_unless_the_previous_entry_counts() {
     let seal_after_dry_run = || {
         add_scripts();
         let sealed = shard.seal(context()).unwrap();
-        shard.open.lock().is_evaluating = false;
+        shard.batches.open.lock().is_evaluating = false;
         sealed
     };
     let first = seal_after_dry_run();

@@ -138,10 +138,10 @@ fn a_restored_state_machine_continues_like_the_original() {
             chunks.push_back(chunk);
         }
         second.install(LogId { term: 1, index: 60 }, Chunks(chunks)).await.expect("just written");
-        assert_ne!(first_shard.data.read().digest(), second_shard.data.read().digest());
-        assert_eq!(second_shard.data.read().settings().hash.entries_max, 5);
+        assert_ne!(first_shard.data.blocking().read().digest(), second_shard.data.blocking().read().digest());
+        assert_eq!(second_shard.data.blocking().read().settings().hash.entries_max, 5);
         second.apply(entries(60, 60)).await;
-        assert_eq!(first_shard.data.read().digest(), second_shard.data.read().digest());
+        assert_eq!(first_shard.data.blocking().read().digest(), second_shard.data.blocking().read().digest());
         assert!(snapshot_of(&mut first).await == snapshot_of(&mut second).await, "the bytes are the same, too");
         // Both state machines ignore entry 119, which they have already applied, and accept entry 120. This shows that
         // the snapshot restored `LastAccepted`.
@@ -166,7 +166,7 @@ fn a_damaged_snapshot_leaves_nothing_to_read() {
         let id = LogId { term: 1, index: 5 };
         let error = machine.install(id, Chunks([Bytes::from(bytes)].into())).await.expect_err("it is damaged");
         assert!(error.to_string().contains("a snapshot of the shard: the data is damaged"), "{error}");
-        assert!(shard.try_read_data().is_none());
+        assert!(shard.data.try_read().is_none());
     };
     run(test, work);
 }
@@ -252,30 +252,30 @@ fn imported_data_ignores_deadlines_and_is_incomplete_until_the_end() {
     let (mut first, first_shard, first_work) = machine();
     let (mut second, second_shard, second_work) = machine();
     let text = |shard: &Shard, key: &[u8]| {
-        let data = shard.data.read();
+        let data = shard.data.blocking().read();
         let context = keyspace::Context::of_entry(0, data.clock_ms(), 0);
         data.string(&context, key).expect("a string").map(|found| found.to_bytes().into_owned())
     };
     let test = async {
         first.apply(entries(0, 5)).await;
         first.apply(import(5, 0, Stage::Copying, &[])).await;
-        assert_eq!((0..16).map(|database| first_shard.data.read().key_count(database)).sum::<usize>(), 0);
+        assert_eq!((0..16).map(|database| first_shard.data.blocking().read().key_count(database)).sum::<usize>(), 0);
         let commands: &[&[&str]] =
             &[&["SET", "k", "1", "PXAT", "5"], &["INCR", "k"], &["PERSIST", "k"], &["SET", "due", "1", "PXAT", "5"]];
         first.apply(import(6, 1, Stage::Copying, commands)).await;
         let chunks = snapshot_of(&mut first).await;
         second.install(LogId { term: 1, index: 7 }, Chunks(chunks.into())).await.expect("just written");
         for (machine, shard) in [(&mut first, &first_shard), (&mut second, &second_shard)] {
-            assert!(shard.imported.is_incomplete.load(std::sync::atomic::Ordering::Relaxed));
+            assert!(shard.applied.import.is_incomplete.load(std::sync::atomic::Ordering::Relaxed));
             // The entry was proposed twice, and runs once.
             machine.apply(import(7, 1, Stage::Copying, commands)).await;
-            assert_eq!((text(shard, b"k"), shard.data.read().key_count(0)), (Some(b"2".to_vec()), 2));
+            assert_eq!((text(shard, b"k"), shard.data.blocking().read().key_count(0)), (Some(b"2".to_vec()), 2));
             machine.apply(import(8, 2, Stage::Ended, &[])).await;
-            assert!(!shard.imported.is_incomplete.load(std::sync::atomic::Ordering::Relaxed));
+            assert!(!shard.applied.import.is_incomplete.load(std::sync::atomic::Ordering::Relaxed));
             machine.apply(entries(9, 1)).await;
             assert_eq!((text(shard, b"k"), text(shard, b"due")), (Some(b"2".to_vec()), None));
         }
-        assert_eq!(first_shard.data.read().digest(), second_shard.data.read().digest());
+        assert_eq!(first_shard.data.blocking().read().digest(), second_shard.data.blocking().read().digest());
     };
     run(test, async {
         tokio::join!(first_work, second_work);
@@ -287,7 +287,7 @@ fn an_async_load_is_seen_whole_or_not_at_all() {
     let (mut first, first_shard, first_work) = machine();
     let (mut second, second_shard, second_work) = machine();
     let has = |shard: &Shard| {
-        let (data, context) = (shard.data.read(), keyspace::Context::of_entry(0, 0, 0));
+        let (data, context) = (shard.data.blocking().read(), keyspace::Context::of_entry(0, 0, 0));
         (data.exists(&context, b"old"), data.exists(&context, b"new"), data.importing_count())
     };
     let test = async {
@@ -315,11 +315,11 @@ fn a_frozen_state_is_one_that_is_saved() {
     let (mut machine, shard, work) = machine();
     let test = async {
         machine.apply(entries(0, 3)).await;
-        assert_eq!(Arc::strong_count(&shard.saving), 1);
+        assert!(!shard.snapshots.is_saving());
         let frozen = machine.freeze().await;
-        assert_eq!(Arc::strong_count(&shard.saving), 2);
+        assert!(shard.snapshots.is_saving());
         drop(frozen);
-        assert_eq!(Arc::strong_count(&shard.saving), 1);
+        assert!(!shard.snapshots.is_saving());
     };
     run(test, work);
 }
@@ -357,7 +357,7 @@ fn the_format_of_an_entry_decides_its_semantics_and_survives_a_snapshot() {
             assert_eq!(chunks[0][8..12], snapshot_format.to_le_bytes());
             second.install(LogId { term: 1, index: 1 }, Chunks(chunks.into())).await.expect("just written");
             assert_eq!(restored.formats.allows(SEMANTICS_FORMAT), is_stored);
-            let (data, context) = (shard.data.read(), keyspace::Context::of_entry(0, 1000, 0));
+            let (data, context) = (shard.data.blocking().read(), keyspace::Context::of_entry(0, 1000, 0));
             assert_eq!([&b"counted"[..], b"scripted"].map(|key| data.exists(&context, key)), [is_stored; 2]);
             let length = |key| data.read::<keyspace::StreamValue>(&context, key).unwrap().unwrap().entry_count();
             assert_eq!([&b"unread"[..], b"alone"].map(length), lengths);
@@ -376,7 +376,7 @@ fn scripts_in_entries_of_format_3_replay_to_the_same_data() {
     let (mut machine, shard, work) = machine();
     let test = async {
         machine.apply(entry_of(3, 0, &[script, script])).await;
-        let (data, context) = (shard.data.read(), keyspace::Context::of_entry(0, 1000, 0));
+        let (data, context) = (shard.data.blocking().read(), keyspace::Context::of_entry(0, 1000, 0));
         let seen = data.string(&context, b"seen").unwrap().unwrap().to_bytes();
         assert_eq!(String::from_utf8_lossy(&seen), "0,171,0,ERR,0.3333333333333333;".repeat(2));
     };

@@ -74,7 +74,7 @@ impl Apply {
         encoder: Encoder,
         digester: Digester,
     ) -> Self {
-        let deliveries = (0..shard.io_threads()).map(|_| Delivery::default()).collect();
+        let deliveries = (0..shard.batches.io_threads()).map(|_| Delivery::default()).collect();
         let (ranges, read_ranges) = (ArgumentRanges::default(), ArgumentRanges::default());
         let (last_accepted, settings) = (LastAccepted::default(), ShardSettings::default());
         Self {
@@ -99,7 +99,8 @@ impl Apply {
     }
 
     fn digest(&self, done: DigestSender) {
-        self.digester.digest(check::freeze(&self.shard.data.read(), &self.settings, self.applied_index), done);
+        self.digester
+            .digest(check::freeze(&self.shard.data.blocking().read(), &self.settings, self.applied_index), done);
     }
 
     pub(super) async fn run(&mut self, job: Job) {
@@ -117,8 +118,7 @@ impl Apply {
             }
             Job::Freeze(done) => {
                 let (keyspace, fence, scripts, migrations, import, feed) = {
-                    let data = self.shard.data.read();
-                    self.shard.frozen_revision.store(data.revision(), Ordering::Relaxed);
+                    let data = self.shard.data.blocking().read();
                     let Data { fence, scripts, migrations, import, feed, .. } = &*data;
                     (
                         data.freeze_all(),
@@ -129,9 +129,9 @@ impl Apply {
                         feed.clone(),
                     )
                 };
-                let saving = Arc::clone(&self.shard.saving);
+                let saving = self.shard.snapshots.begin();
                 let reply_table = self.shard.reply_table.lock().encode();
-                let transactions = self.shard.data.read().transactions.encode();
+                let transactions = self.shard.data.blocking().read().transactions.encode();
                 let check = self.shard.checks.record();
                 let rest = ShardMetadata {
                     check: check.as_ref(),
@@ -152,7 +152,7 @@ impl Apply {
             Job::Install(last, decoding, done) => {
                 self.shard.health.record_install();
                 self.shard.checks.begin(0);
-                self.shard.discard_keys();
+                self.shard.data.discard_keys();
                 let installed = decoding.await.map(|state| self.replace(last, state));
                 let _ = done.send(installed);
             }
@@ -178,9 +178,6 @@ impl Apply {
         self.settings = state.settings;
         (self.on_settings)(&self.settings);
         state.keyspace.set_accesses(self.settings.accesses());
-        for revision in [&self.shard.frozen_revision, &self.shard.saved_revision] {
-            revision.store(state.keyspace.revision(), Ordering::Relaxed);
-        }
         for (has_any, format) in [
             (!state.scripts.is_new(), SCRIPTS_FORMAT),
             (!state.migrations.is_new(), SLOT_MIGRATION_FORMAT),
@@ -195,32 +192,32 @@ impl Apply {
         self.shard.checks.set_record(state.check.take());
         self.shard.held_slots.follow(&state.migrations);
         let ShardState { keyspace, fence, scripts, migrations, import, feed, reply_table, transactions, .. } = state;
-        self.shard.lock_queue.replace_locks(transactions.locks());
+        self.shard.transactions.lock_queue.replace_locks(transactions.locks());
         *self.shard.reply_table.lock() = reply_table;
         // The snapshot may or may not contain the entries of this replica's sealed batches.
         self.shard.abandon();
-        self.shard.backlog.restart(feed.as_ref());
+        self.shard.changes.backlog.restart(feed.as_ref());
         let mut data = Data { keyspace, fence, scripts, migrations, import, feed, transactions };
         data.publish_fence();
         // The headroom does not count the new keys yet. The apply thread's next step measures it.
-        data.set_index_room(self.shard.headroom.index_room_bytes().min(FIRST_INDEX_BYTES));
+        data.set_index_room(self.shard.limits.headroom.index_room_bytes().min(FIRST_INDEX_BYTES));
         data.publish_definitions();
-        self.shard.publish_modules(&data.scripts.functions);
+        self.shard.applied.publish_modules(&data.scripts.functions);
         // The snapshot may contain one.
         for changed in [Queried::Indexes, Queried::LabelledValues] {
-            self.shard.record_transaction(changed, self.clock.monotonic_ns());
+            self.shard.transactions.record_change(changed, self.clock.monotonic_ns());
         }
-        self.shard.replace_data(data);
+        self.shard.data.replace(data);
         self.shard.renew_interest();
         self.shard.report_all_changed();
         self.publish();
-        if self.shard.has_blocked() {
+        if self.shard.blocked.is_any() {
             let (shard, clock, reclaim) = (Arc::clone(&self.shard), self.clock.clone(), self.reclaim.clone());
             let mut turn = Turn::new(&shard, &clock, &reclaim, &self.hooks);
             turn.touch_all();
             shard.redirect_fenced_out(&turn.data);
             std::mem::take(&mut turn.answers).put_into(&mut self.deliveries);
-            shard.deliver(self.deliveries.iter_mut().map(std::mem::take));
+            shard.batches.deliver(self.deliveries.iter_mut().map(std::mem::take));
         }
     }
 
@@ -245,7 +242,7 @@ impl Apply {
         turn.finish_feed(self.applied_index);
         let index_growth_bytes = index_room_bytes.saturating_sub(turn.data.index_room_bytes());
         drop(turn);
-        shard.headroom.record_index_growth(index_growth_bytes as u64);
+        shard.limits.headroom.record_index_growth(index_growth_bytes as u64);
         // Report the changes to the observer BEFORE anybody learns that the entries are applied.
         let gate = shard.report(report);
         // Call this AFTER the data is unlocked, because it locks the open batch.
@@ -258,7 +255,7 @@ impl Apply {
             gate: gate.clone(),
             ..std::mem::take(delivery)
         });
-        shard.deliver(deliveries);
+        shard.batches.deliver(deliveries);
         owners.into_iter().for_each(BatchOwner::finish);
         shard.settle_earlier_terms(last_term);
         self.evictor.choose(&self.shard, &self.settings, &self.clock);
@@ -339,27 +336,16 @@ impl Apply {
     /// Publishes the values that other threads read without the data lock. Called when the effects are visible, before
     /// any client gets a reply.
     fn publish(&self) {
-        let (deadline, expires, bytes) = {
-            let data = self.shard.data.read();
-            self.shard.publish_summary(&data);
-            self.shard.revision.store(data.revision(), Ordering::Relaxed);
-            self.shard.clock_ms.store(data.clock_ms(), Ordering::Relaxed);
-            self.shard.serves_any.store(data.serves_any(), Ordering::Relaxed);
-            self.shard.headroom.record_indexing_factor(search::indexing_factor(&data));
-            self.shard.headroom.record_encodings(data.settings());
-            self.shard.has_feed.store(data.feed.is_some(), Ordering::Relaxed);
-            self.shard.imported.is_incomplete.store(data.is_incomplete(), Ordering::Relaxed);
-            self.shard.imported.is_importing.store(data.import.is_some(), Ordering::Relaxed);
-            let deadline = data.next_expiry_ms().filter(|_| data.import.is_none());
-            let metadata_bytes = data.scripts.stored_bytes() + self.settings.users.payload.len();
-            self.shard.headroom.reserve_for_snapshots(data.largest_module_value_bytes() as u64, metadata_bytes as u64);
-            (deadline, data.expires_actively(), data.allocated_bytes())
-        };
-        self.shard.data_bytes.store(bytes as u64, Ordering::Relaxed);
+        let data = self.shard.data.blocking().read();
+        self.shard.applied.publish(&data);
+        let headroom = &self.shard.limits.headroom;
+        headroom.record_indexing_factor(search::indexing_factor(&data));
+        headroom.record_encodings(data.settings());
+        let metadata_bytes = data.scripts.stored_bytes() + self.settings.users.payload.len();
+        headroom.reserve_for_snapshots(data.largest_module_value_bytes() as u64, metadata_bytes as u64);
+        drop(data);
         self.evictor.record(&self.shard, &self.settings, &self.clock);
-        self.shard.expires_actively.store(expires, Ordering::Relaxed);
-        self.shard.next_expiry_ms.store(deadline.unwrap_or(u64::MAX), Ordering::Relaxed);
-        self.shard.has_pending_parts.store(!self.parts.is_empty(), Ordering::Relaxed);
-        self.shard.applied(self.applied_index, self.last_accepted.term, self.last_accepted.sequence);
+        self.shard.applied.has_pending_parts.store(!self.parts.is_empty(), Ordering::Relaxed);
+        self.shard.record_applied(self.applied_index, self.last_accepted.term, self.last_accepted.sequence);
     }
 }

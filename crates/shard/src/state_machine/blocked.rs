@@ -41,13 +41,13 @@ impl Apply {
         reply.set_limit(self.shard.reply_bytes_max());
         let arguments = resp::parse_stored(&raw, &mut ranges).expect("it was a command that decoded");
         let spec = commands::resolve(arguments).expect("it was resolved before");
-        let data = self.shard.data.read();
+        let data = self.shard.data.blocking().read();
         let clock_ms = data.clock_ms();
         let now_ms = if stale { clock_ms.max(self.clock.wall_ms()) } else { clock_ms };
         let context = Context::of_entry(usize::from(database), now_ms, 0);
         let fixed = if !stale && data.transactions.blocks(spec, arguments).is_some() {
             // The read runs when the lock is released.
-            self.shard.has_skipped_blocked.store(true, Ordering::Relaxed);
+            self.shard.blocked.has_skipped.store(true, Ordering::Relaxed);
             Some(commands::with_fixed_ids(&data, arguments, &context).unwrap_or_else(|| raw.clone()))
         } else if data.fence.admits(spec, arguments) {
             commands::read_or_wait(spec, &data, arguments, &context, &mut reply)
@@ -133,7 +133,7 @@ impl Turn<'_> {
         position: &mut EntryPosition,
     ) -> Applied {
         let before = (self.client, self.no_touch, self.is_backend);
-        let found = self.shard.with_blocked(|blocked| blocked.get(id).map(|command| (command.protocol, command.route)));
+        let found = self.shard.blocked.with(|blocked| blocked.get(id).map(|command| (command.protocol, command.route)));
         let (protocol, route) = found.expect("a command in flight stays until its outcome is known");
         let mut reply = self.answers.begin(self.shard, protocol, true);
         (self.client, self.no_touch, self.is_backend) = (Some(route.client), false, route.is_backend);
@@ -143,18 +143,18 @@ impl Turn<'_> {
         match deferred.as_ref().map(|deferred| &deferred.locked) {
             Some(Some(_)) => self.skip_blocked(),
             Some(None) => {
-                let keys = self.shard.with_blocked(|blocked| blocked.get(id).map(BlockedCommands::keys_of));
+                let keys = self.shard.blocked.with(|blocked| blocked.get(id).map(BlockedCommands::keys_of));
                 self.ready.extend(keys.into_iter().flatten());
             }
             None => (),
         }
         if deferred.is_some() || commands::is_null(reply.as_bytes()) || self.is_wrong_type_error(id, reply.as_bytes()) {
-            let left = self.shard.with_blocked(|blocked| blocked.put_back(id));
+            let left = self.shard.blocked.with(|blocked| blocked.put_back(id));
             let last = left.and_then(|(command, reason)| Some((command.route, command.reply_when_unblocked(reason)?)));
             last.into_iter().for_each(|(route, reply)| self.answers.add(route, reply));
-        } else if let Some(command) = self.shard.with_blocked(|blocked| blocked.remove(id)) {
+        } else if let Some(command) = self.shard.blocked.with(|blocked| blocked.remove(id)) {
             if command.is_gone() {
-                self.shard.popped_for_nobody.fetch_add(1, Ordering::Relaxed);
+                self.shard.stats.popped_for_nobody.fetch_add(1, Ordering::Relaxed);
             }
             // Check all keys of the command again. It may have popped from another key than expected, which leaves an
             // element for the next blocked command.
@@ -170,7 +170,7 @@ impl Turn<'_> {
         if !reply.starts_with(b"-") {
             return false;
         }
-        self.shard.with_blocked(|blocked| {
+        self.shard.blocked.with(|blocked| {
             let Some(command) = blocked.get(id) else { return false };
             let context = Context::of_entry(usize::from(command.database), self.data.clock_ms(), 0);
             let keys = BlockedCommands::keys_of(command);
@@ -180,11 +180,11 @@ impl Turn<'_> {
 
     /// Records the changed keys that blocked clients wait for.
     pub(super) fn record_touched(&mut self, effects: &mut Effects) {
-        if !self.shard.has_blocked() {
+        if !self.shard.blocked.is_any() {
             return;
         }
         let touched = std::mem::take(&mut effects.touched);
-        self.shard.with_blocked(|blocked| {
+        self.shard.blocked.with(|blocked| {
             let in_number = |database| u8::try_from(database).expect("there are 16 databases");
             let touched = touched.into_iter().map(|touched| (in_number(touched.database), touched.key));
             self.touched.extend(touched.filter(|(database, key)| blocked.on(*database, key).next().is_some()));
@@ -212,7 +212,7 @@ impl Turn<'_> {
 
     /// The reads run WITHOUT the lock of the blocked commands, because the Raft thread needs that lock to seal a batch.
     fn read_for_blocked(&mut self, database: u8, key: &[u8], context: &Context) {
-        let readers: Vec<(BlockedId, BlockedCommand)> = self.shard.with_blocked(|blocked| {
+        let readers: Vec<(BlockedId, BlockedCommand)> = self.shard.blocked.with(|blocked| {
             let readers = blocked.on(database, key).filter(|(_, command)| !command.writes);
             readers.map(|(id, command)| (id, command.clone())).collect()
         });
@@ -226,7 +226,7 @@ impl Turn<'_> {
             let mut reply = self.answers.begin(self.shard, command.protocol, false);
             commands::run_read(spec, &self.data, arguments, context, &mut reply);
             // A client that has timed out meanwhile has its reply already.
-            if !commands::is_null(reply.as_bytes()) && self.shard.with_blocked(|blocked| blocked.remove(id)).is_some() {
+            if !commands::is_null(reply.as_bytes()) && self.shard.blocked.with(|blocked| blocked.remove(id)).is_some() {
                 self.answers.finish(command.route, reply);
             }
         }
@@ -234,7 +234,7 @@ impl Turn<'_> {
 
     /// Treats every key that a blocked client waits for as changed. Called when a snapshot has replaced the data.
     pub(super) fn touch_all(&mut self) {
-        self.touched.extend(self.shard.with_blocked(|blocked| blocked.all_keys()));
+        self.touched.extend(self.shard.blocked.with(|blocked| blocked.all_keys()));
         self.serve_blocked_reads();
     }
 }

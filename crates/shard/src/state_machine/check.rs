@@ -25,7 +25,7 @@ pub struct LocalWrite {
 impl LocalWrite {
     /// Keeps the shard's revision, so that later entries run as on the other replicas.
     pub(super) fn run(&self, shard: &Shard) {
-        let mut data = shard.data.write();
+        let mut data = shard.data.blocking().write();
         let revision = data.revision();
         data.restore_string(self.database, &self.key, &self.value, false, None, revision);
     }

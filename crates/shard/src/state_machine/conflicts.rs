@@ -88,13 +88,13 @@ impl Turn<'_> {
 
     /// Records that a blocked command was not retried because of a lock.
     pub(super) fn skip_blocked(&self) {
-        self.shard.has_skipped_blocked.store(true, Ordering::Relaxed);
+        self.shard.blocked.has_skipped.store(true, Ordering::Relaxed);
     }
 
     /// Retries the blocked commands after a lock was released, if any was skipped.
     pub(super) fn retry_skipped_blocked(&mut self) {
-        if self.shard.has_skipped_blocked.swap(false, Ordering::Relaxed) {
-            self.touched.extend(self.shard.with_blocked(|blocked| blocked.all_keys()));
+        if self.shard.blocked.has_skipped.swap(false, Ordering::Relaxed) {
+            self.touched.extend(self.shard.blocked.with(|blocked| blocked.all_keys()));
         }
     }
 }

@@ -166,7 +166,7 @@ fn apply_command(turn: &mut Turn<'_>, command: &LoggedCommand<'_>, unread: &mut 
     let spec = command.resolve()?;
     let mut context = command.context(turn.data.clock_ms());
     context.no_touch = turn.no_touch;
-    turn.shard.progress.record_command(spec.name, turn.client);
+    turn.shard.applied.progress.record_command(spec.name, turn.client);
     match spec.handler {
         Handler::Read(_) | Handler::Write(_) => {
             turn.run_write(spec, command.arguments, &context, unread);

@@ -29,7 +29,7 @@ pub(super) fn evict(
             turn.data.keyspace.begin_command();
             let is_evicted = turn.data.keyspace.evict(&context, key);
             if is_local && is_evicted {
-                turn.shard.memory.evicted.fetch_add(1, Ordering::Relaxed);
+                turn.shard.limits.memory.evicted.fetch_add(1, Ordering::Relaxed);
             }
             turn.handle_effects();
         }

@@ -126,7 +126,7 @@ impl Turn<'_> {
         corrections.send(
             &self.data.keyspace,
             (format >= crate::entry::CORRECTIONS_FORMAT).then_some(told),
-            &self.shard.stats,
+            &self.shard.stats.node,
         );
     }
 
@@ -134,7 +134,7 @@ impl Turn<'_> {
     pub(super) fn end_feed(&mut self) {
         if self.data.feed.take().is_some() {
             self.propagation = Propagation::default();
-            self.shard.backlog.restart(None);
+            self.shard.changes.backlog.restart(None);
         }
     }
 
@@ -160,7 +160,7 @@ impl Turn<'_> {
         let stream_state = self.propagation.told.take_stream_state();
         if let Some(feed) = self.data.feed.as_mut().filter(|_| !bytes.is_empty()) {
             feed.offset += bytes.len() as u64;
-            self.shard.backlog.append(bytes, index, field_expiry_ms, stream_state);
+            self.shard.changes.backlog.append(bytes, index, field_expiry_ms, stream_state);
         }
     }
 }
@@ -180,10 +180,10 @@ pub(super) fn apply_feed_entry(turn: &mut Turn<'_>, reader: &mut Reader<'_>) -> 
     let next = next.ok_or(EntryError::Malformed("a change feed that this version does not know"))?;
     match (&turn.data.feed, FeedChange::parse(words)) {
         (Some(feed), _) if feed.id == next.id => (),
-        (Some(_), Some(FeedChange::Fork(offset))) => turn.shard.backlog.fork(&next.id, offset),
+        (Some(_), Some(FeedChange::Fork(offset))) => turn.shard.changes.backlog.fork(&next.id, offset),
         _ => {
             turn.propagation = Propagation::default();
-            turn.shard.backlog.restart(Some(&next));
+            turn.shard.changes.backlog.restart(Some(&next));
         }
     }
     turn.data.feed = Some(next);
@@ -209,10 +209,15 @@ pub struct FeedCopy {
 impl FeedCopy {
     /// Takes the copy. Called between two entries. `None` if the shard has no feed, or this replica is fenced.
     pub(super) fn take(shard: &Arc<Shard>) -> Option<Self> {
-        let data = shard.data.read();
+        let data = shard.data.blocking().read();
         let Feed { id, offset, .. } = data.feed.clone().filter(|_| !shard.checks.is_fenced())?;
         let contents = || FileContents::of(&data.keyspace, &data.scripts.functions.payload);
-        Some(Self { contents: [contents(), contents()], id, offset, reader: FeedConsumer::at_end(&shard.backlog) })
+        Some(Self {
+            contents: [contents(), contents()],
+            id,
+            offset,
+            reader: FeedConsumer::at_end(&shard.changes.backlog),
+        })
     }
 }
 

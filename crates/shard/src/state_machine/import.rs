@@ -40,7 +40,7 @@ pub(super) fn import(turn: &mut Turn<'_>, reader: &mut Reader<'_>, position: &mu
             next.stage =
                 Stage::halted(before.unwrap_or(0), &format!("a command of its stream has failed: {}", failure.error));
         }
-        *turn.shard.imported.failure.lock() = Some(failure);
+        *turn.shard.applied.import.failure.lock() = Some(failure);
     }
     // Set the import's state AFTER the commands. Readers get the lock between commands, and the importer takes this
     // state to mean that the whole entry is applied.

@@ -43,7 +43,9 @@ impl Indexer {
     ) -> Option<T> {
         loop {
             let has_worked = self.step(shard, clock);
-            shard.health.record_building(|| has_worked && search::index_stats(&shard.data.read()).building_count > 0);
+            shard.health.record_building(|| {
+                has_worked && search::index_stats(&shard.data.blocking().read()).building_count > 0
+            });
             if has_worked {
                 tokio::task::yield_now().await;
                 match jobs.try_recv() {
@@ -65,7 +67,7 @@ impl Indexer {
         if self.paused_until.is_some_and(|until| Instant::now() < until) {
             return false;
         }
-        let Some(work) = IndexWork::plan(&shard.data.read()) else {
+        let Some(work) = IndexWork::plan(&shard.data.blocking().read()) else {
             self.paused_until = None;
             return false;
         };
@@ -74,7 +76,7 @@ impl Indexer {
         }
         self.steps_left -= 1;
         shard.begin_work(clock.monotonic_ns());
-        let mut data = shard.data.write();
+        let mut data = shard.data.blocking().write();
         data.set_index_room(self.room_bytes);
         work.apply(&mut data);
         self.room_bytes = data.index_room_bytes();
@@ -86,7 +88,7 @@ impl Indexer {
     /// Allows further steps, or pauses the work. Returns whether there is memory for a step that needs `bytes`.
     fn find_memory(&mut self, shard: &Shard, bytes: usize) -> bool {
         const STEPS_MAX: u64 = 1024;
-        let spare_bytes = shard.stats.memory.measure().map_or(i64::MAX, |sample| sample.spare_bytes());
+        let spare_bytes = shard.stats.node.memory.measure().map_or(i64::MAX, |sample| sample.spare_bytes());
         // The other shards of the node may be building too.
         self.steps_left = (u64::try_from(spare_bytes).unwrap_or(0) / 4).div_ceil(STEP_BYTES).min(STEPS_MAX);
         self.room_bytes = usize::try_from(spare_bytes).unwrap_or(0);

@@ -5,7 +5,6 @@
 //! the same state, so the choice cannot change a result.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -63,17 +62,16 @@ impl IdleApply {
         }
         let (shard, clock, reclaim) = (Arc::clone(&apply.shard), apply.clock.clone(), apply.reclaim.clone());
         // Blocked commands, notifications, evictions and a full queue of large values all add work without a bound.
-        if shard.has_blocked()
+        if shard.blocked.is_any()
             || shard.interest() != Interest::default()
-            || shard.memory.is_limited()
+            || shard.limits.memory.is_limited()
             || !reclaim.is_idle()
-            || shard.stats.memory.is_short_for_views()
+            || shard.stats.node.memory.is_short_for_views()
         {
             return Err(entries);
         }
         shard.adopt_orphans(&mut entries);
-        let next_expiry_ms =
-            shard.next_expiry_ms.load(Ordering::Relaxed).min(shard.reply_table.lock().next_expiry_ms());
+        let next_expiry_ms = shard.applied.next_expiry_ms().min(shard.reply_table.lock().next_expiry_ms());
         let is_cheap = |entry: &CommittedEntry<BatchOwner>| {
             entry.owner.as_ref().is_none_or(|owner| owner.with_batch(|batch| batch.has_unlogged_work()) != Some(true))
                 && entry
@@ -81,7 +79,7 @@ impl IdleApply {
                     .as_ref()
                     .is_none_or(|payload| is_cheap(payload, is_quick, next_expiry_ms, &mut apply.ranges))
         };
-        let data = entries.iter().all(is_cheap).then(|| shard.data.try_write()).flatten();
+        let data = entries.iter().all(is_cheap).then(|| shard.data.blocking().try_write()).flatten();
         // Indexing a key may be slow, and leaves background work for the apply thread.
         let Some(data) = data.filter(|data| !data.has_indexes()) else {
             return Err(entries);
@@ -90,7 +88,7 @@ impl IdleApply {
         let mut turn = Turn::with_lock(&shard, data, &clock, &reclaim, &hooks);
         turn.keeps_lock = true;
         apply.apply_in(turn, entries);
-        shard.wake_readers();
+        shard.data.wake_readers();
         Ok(())
     }
 }
@@ -197,7 +195,7 @@ mod tests {
                 assert!(!is_inline(2, line), "{line}");
             }
             {
-                let _reader = shard.data.read();
+                let _reader = shard.data.blocking().read();
                 assert!(!is_inline(2, "INCR c"), "a reader has the lock");
             }
             tokio::join!(sleeper.sleep(Duration::from_secs(2)), async {
@@ -206,7 +204,7 @@ mod tests {
             });
             machine.apply(entry(2, "APPEND c v")).await;
             assert!(is_inline(3, "INCR d") && !is_inline(10, "INCR d"), "a key expires at second 10");
-            assert_eq!(shard.data.read().key_count(0), 4);
+            assert_eq!(shard.data.blocking().read().key_count(0), 4);
         };
         tokio::select! {
             biased;

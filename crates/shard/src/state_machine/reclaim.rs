@@ -45,7 +45,7 @@ impl Reclaim {
     pub(super) fn free_values(&self, objects: usize, bytes: u64, what: impl Any + Send) {
         let earlier_bytes = self.pending_bytes.fetch_add(bytes, Ordering::Relaxed);
         let garbage = (what, Pending(Arc::clone(&self.pending_bytes), bytes));
-        let bytes_max = self.shard.headroom.local_free_bytes() / PENDING_SHARE;
+        let bytes_max = self.shard.limits.headroom.local_free_bytes() / PENDING_SHARE;
         if earlier_bytes == 0 || bytes == 0 || earlier_bytes + bytes <= bytes_max {
             self.free(objects, garbage);
         }
@@ -54,11 +54,11 @@ impl Reclaim {
     pub(super) fn free(&self, objects: usize, what: impl Any + Send) {
         let objects = objects as u64;
         // Add the count BEFORE the value is sent, because the other thread subtracts it.
-        self.shard.freeing.fetch_add(objects, Ordering::Relaxed);
+        self.shard.stats.freeing.fetch_add(objects, Ordering::Relaxed);
         if let Err(error) = self.queue.try_send(Garbage { what: Box::new(what), objects }) {
             // The queue is full. Freeing the value on this thread keeps memory bounded.
             drop(error);
-            self.shard.freeing.fetch_sub(objects, Ordering::Relaxed);
+            self.shard.stats.freeing.fetch_sub(objects, Ordering::Relaxed);
         }
     }
 }

@@ -135,7 +135,8 @@ impl Turn<'_> {
         self.reporting.interest = self.shard.interest();
         let Interest { events, keys, .. } = self.reporting.interest;
         let has_feed = self.data.feed.is_some();
-        self.data.track_changes(keys || has_feed || self.shard.has_blocked() || self.shard.key_waiters.is_any());
+        self.data
+            .track_changes(keys || has_feed || self.shard.blocked.is_any() || self.shard.blocked.key_waiters.is_any());
         self.data.report_events(events);
     }
 

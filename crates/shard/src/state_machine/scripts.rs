@@ -196,7 +196,7 @@ impl Turn<'_> {
         if outcome.is_ok() {
             host.rules.report_denied();
         }
-        if self.shard.slow_script_since_ns.swap(0, Ordering::AcqRel) > 0 {
+        if self.shard.data.slow_script_since_ns.swap(0, Ordering::AcqRel) > 0 {
             self.renew_interest();
         }
         match undo {
@@ -226,7 +226,7 @@ impl Turn<'_> {
     /// Returns a VM hook that marks a long-running script as slow for other threads. The hook never stops the script,
     /// because each replica has its own clock and they would disagree.
     fn watch_script(&self) -> Rc<dyn Fn() -> Option<Halt>> {
-        let (clock, recorded_ns) = (self.clock.clone(), Arc::clone(&self.shard.slow_script_since_ns));
+        let (clock, recorded_ns) = (self.clock.clone(), Arc::clone(&self.shard.data.slow_script_since_ns));
         let since_ns = clock.monotonic_ns().max(1);
         Rc::new(move || {
             if recorded_ns.load(Ordering::Relaxed) == 0 && clock.monotonic_ns() > since_ns + SLOW_NS {

@@ -25,7 +25,7 @@ pub(super) fn step(turn: &mut Turn<'_>, reader: &mut Reader<'_>, header: Header)
     }
     turn.propagation.forget();
     turn.shard.held_slots.follow(&turn.data.migrations);
-    turn.shard.capacity_freed.notify_waiters();
+    turn.shard.batches.capacity_freed.notify_waiters();
     Ok(())
 }
 

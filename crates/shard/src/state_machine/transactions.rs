@@ -24,7 +24,7 @@ pub(super) fn apply_step(turn: &mut Turn<'_>, encoded: &[u8], reply: &mut Reply)
             let data = &mut *turn.data;
             let is_valid = part.is_valid(data) && data.transactions.has_capacity_to_prepare(id, encoded.len());
             if is_valid {
-                turn.shard.lock_queue.lock(id, part.keys());
+                turn.shard.transactions.lock_queue.lock(id, part.keys());
                 data.transactions.prepare(id, timeout_ms, part, &mut data.keyspace);
                 record(turn, id, || TransactionStep::Prepared);
             }
@@ -68,14 +68,14 @@ fn finish(turn: &mut Turn<'_>, id: TransactionId, is_committed: bool) -> Applied
         record(turn, id, || TransactionStep::Finished);
         run_writes(turn, &part)?;
     }
-    turn.shard.lock_queue.unlock(id);
+    turn.shard.transactions.lock_queue.unlock(id);
     turn.retry_skipped_blocked();
     Ok(())
 }
 
 /// Adds a step to the history, if the shard keeps one.
 fn record(turn: &Turn<'_>, id: TransactionId, step: impl FnOnce() -> TransactionStep) {
-    if let Some(history) = turn.shard.transaction_history.get() {
+    if let Some(history) = turn.shard.transactions.history.get() {
         let (index, time_ms) = (turn.index, turn.data.clock_ms());
         history.lock().events.push(TransactionEvent { index, time_ms, id, step: step() });
     }
@@ -104,10 +104,10 @@ fn run_writes(turn: &mut Turn<'_>, part: &Part) -> Applied {
     }
     turn.data.set_settings(settings);
     if turn.data.index_update_count() != index_update_count {
-        turn.shard.record_transaction(Queried::Indexes, turn.clock.monotonic_ns());
+        turn.shard.transactions.record_change(Queried::Indexes, turn.clock.monotonic_ns());
     }
     if turn.data.labelled_change_count() != labelled_change_count {
-        turn.shard.record_transaction(Queried::LabelledValues, turn.clock.monotonic_ns());
+        turn.shard.transactions.record_change(Queried::LabelledValues, turn.clock.monotonic_ns());
     }
     Ok(())
 }

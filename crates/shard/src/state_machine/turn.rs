@@ -75,7 +75,7 @@ pub(super) struct Turn<'a> {
 
 impl<'a> Turn<'a> {
     pub(super) fn new(shard: &'a Shard, clock: &'a DynClock, reclaim: &'a Reclaim, hooks: &'a ItemHooks) -> Self {
-        Self::with_lock(shard, shard.data.write(), clock, reclaim, hooks)
+        Self::with_lock(shard, shard.data.blocking().write(), clock, reclaim, hooks)
     }
 
     pub(super) fn with_lock(
@@ -113,13 +113,13 @@ impl<'a> Turn<'a> {
             ahead: Prefetcher::default(),
         };
         turn.renew_interest();
-        turn.data.set_index_room(shard.headroom.index_room_bytes());
+        turn.data.set_index_room(shard.limits.headroom.index_room_bytes());
         turn
     }
 
     /// Records which entry comes next, even if it will have no effect.
     pub(super) fn announce_entry(&mut self, index: u64) {
-        self.shard.progress.record_entry(|| self.clock.monotonic_ns());
+        self.shard.applied.progress.record_entry(|| self.clock.monotonic_ns());
         self.reporting.begin_entry(index);
         self.item.begin_entry(index);
     }
@@ -155,7 +155,7 @@ impl<'a> Turn<'a> {
 
     /// The context of the next command of an entry.
     pub(super) fn context(&self, position: &mut EntryPosition, database: u8) -> Context {
-        self.shard.stats.memory.maybe_await_views(self.clock, !self.keeps_lock);
+        self.shard.stats.node.memory.maybe_await_views(self.clock, !self.keeps_lock);
         let mut context = position.context(&self.data, database);
         context.no_touch = self.no_touch;
         context
@@ -165,20 +165,20 @@ impl<'a> Turn<'a> {
     pub(super) fn handle_effects(&mut self) {
         let mut effects = self.data.keyspace.take_effects();
         if effects.expired_count > 0 {
-            self.shard.expired.fetch_add(effects.expired_count as u64, Ordering::Relaxed);
+            self.shard.stats.expired.fetch_add(effects.expired_count as u64, Ordering::Relaxed);
         }
         if effects.expired_fields_count > 0 {
-            self.shard.expired_fields.fetch_add(effects.expired_fields_count as u64, Ordering::Relaxed);
+            self.shard.stats.expired_fields.fetch_add(effects.expired_fields_count as u64, Ordering::Relaxed);
         }
         if effects.swapped && effects.expired_count > 0 && self.data.import.is_some() {
             let why = "SWAPDB has removed expired keys, in any database, because the shard holds older formats";
-            self.shard.stats.inexact_keys.record(0, b"*", "the master", why);
+            self.shard.stats.node.inexact_keys.record(0, b"*", "the master", why);
         }
         self.record_for_feed(&effects);
         self.reporting.take(&mut effects, self.client);
         if effects.changed {
-            if self.shard.key_waiters.is_any() {
-                self.shard.key_waiters.wake(&effects.touched);
+            if self.shard.blocked.key_waiters.is_any() {
+                self.shard.blocked.key_waiters.wake(&effects.touched);
             }
             self.record_touched(&mut effects);
         }
@@ -193,7 +193,7 @@ impl<'a> Turn<'a> {
     /// Replaces the function libraries, the search indexes and the modules. Returns the earlier ones.
     pub(super) fn set_functions(&mut self, functions: Functions) -> Functions {
         let earlier = std::mem::replace(&mut self.data.scripts.functions, functions);
-        self.shard.publish_modules(&self.data.scripts.functions);
+        self.shard.applied.publish_modules(&self.data.scripts.functions);
         self.data.publish_definitions().into_iter().for_each(|dropped| self.reclaim.free(0, dropped));
         earlier
     }
@@ -223,15 +223,15 @@ impl<'a> Turn<'a> {
         run: impl FnOnce(&mut Self, &mut Reply),
     ) {
         if !context.is_in_script {
-            self.shard.progress.record_command(spec.name, self.client);
+            self.shard.applied.progress.record_command(spec.name, self.client);
         }
         let Some(client) = self.client else { return run(self, reply) };
         let mark = reply.mark();
-        let start_ns = self.shard.start_timing(spec, self.clock);
+        let start_ns = self.shard.stats.start_timing(spec, self.clock);
         run(self, reply);
         if !(self.may_block && commands::is_null(reply.since(mark))) {
-            self.shard.count_command((spec, arguments), reply.since(mark), client, start_ns, self.clock);
-            self.shard.count_lookups(spec, context);
+            self.shard.stats.count_command((spec, arguments), reply.since(mark), client, start_ns, self.clock);
+            self.shard.stats.count_lookups(spec, context);
         }
     }
 
@@ -241,7 +241,7 @@ impl<'a> Turn<'a> {
         if self.is_backend {
             return Marker::NotRun(b"").write(reply);
         }
-        let moved = slot.zip(self.client).and_then(|(slot, client)| self.shard.redirection(slot, client));
+        let moved = slot.zip(self.client).and_then(|(slot, client)| self.shard.role.redirection(slot, client));
         reply.error(moved.as_deref().unwrap_or(NOT_SERVED));
     }
 
@@ -252,11 +252,11 @@ impl<'a> Turn<'a> {
         self.commands += 1;
         // Reading the clock costs as much as a small command, so do it only for every fourth command.
         let time_is_up = self.commands.is_multiple_of(4) && self.clock.monotonic_ns() - self.since_ns >= TURN_NS;
-        let is_contended = self.shard.is_contended();
+        let is_contended = self.shard.data.is_contended();
         if (self.commands >= COMMANDS_PER_TURN || time_is_up || is_contended) && !self.keeps_lock {
-            self.shard.progress.forget_command();
+            self.shard.applied.progress.forget_command();
             if is_contended {
-                RwLockWriteGuard::unlocked_fair(&mut self.data, || self.shard.yield_to_readers());
+                RwLockWriteGuard::unlocked_fair(&mut self.data, || self.shard.data.yield_to_readers());
             } else {
                 // This hands the lock to waiting readers, and is cheap if there are none. With the standard library's
                 // lock, readers waited for up to 139 ms.

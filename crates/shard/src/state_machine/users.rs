@@ -36,7 +36,7 @@ pub(super) fn run_with_rules(
     let (mut raw, mut ranges) = (Vec::new(), ArgumentRanges::default());
     write_command(&mut raw, arguments.between(0..own));
     let command = parse_stored(&raw, &mut ranges).expect("just written");
-    let stats = Arc::clone(&turn.shard.stats);
+    let stats = Arc::clone(&turn.shard.stats.node);
     let denied = turn.client.map(|client| -> DeniedCallback {
         Arc::new(move |user, reason, object| stats.denied(client, user, reason, object))
     });

@@ -130,7 +130,9 @@ impl Runner {
         // The leader holds the growth in the workspace first, and frees it before apply.
         let needed_bytes =
             workspace.allocation_estimate(operation, command).map_err(|_| Failure::Error(TooMuchWork::ERROR))?;
-        if needed_bytes.saturating_add(workspace.grown_bytes()) > shard.headroom.share_bytes().max(GROWTH_BYTES_MIN) {
+        if needed_bytes.saturating_add(workspace.grown_bytes())
+            > shard.limits.headroom.share_bytes().max(GROWTH_BYTES_MIN)
+        {
             return Err(Failure::Error(NODE_OOM));
         }
         let before = replies.len();

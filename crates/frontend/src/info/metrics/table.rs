@@ -146,17 +146,17 @@ const MEMORY: &[Metric] = &[
     gauge(
         "cairn_shard_memory_bytes",
         "Memory that counts against maxmemory, for each shard of which the node has a replica.",
-        Labelled("shard", |node| by_shard(node, |replica| replica.shard.memory.used_bytes())),
+        Labelled("shard", |node| by_shard(node, |replica| replica.shard.limits.memory.used_bytes())),
     ),
     gauge(
         "cairn_shard_memory_max_bytes",
         "The maxmemory of each of these shards; 0 means no limit.",
-        Labelled("shard", |node| by_shard(node, |replica| replica.shard.memory.limit_bytes())),
+        Labelled("shard", |node| by_shard(node, |replica| replica.shard.limits.memory.limit_bytes())),
     ),
     gauge(
         "cairn_shard_memory_headroom_bytes",
         "Memory that each of these shards may still allocate; on its leader, the least of all voters.",
-        Labelled("shard", |node| by_shard(node, |replica| replica.shard.headroom.free_bytes())),
+        Labelled("shard", |node| by_shard(node, |replica| replica.shard.limits.headroom.free_bytes())),
     ),
 ];
 
@@ -214,7 +214,7 @@ const KEYS: &[Metric] = &[
     counter(
         "cairn_keys_expired_total",
         "Expired keys of the node's home shard.",
-        Always(|node| load(&node.control.home().shard.expired)),
+        Always(|node| load(&node.control.home().shard.stats.expired)),
     )
     .also("redis_expired_keys_total"),
     counter(
@@ -224,7 +224,7 @@ const KEYS: &[Metric] = &[
             node.control
                 .replicas()
                 .iter()
-                .map(|replica| load(&replica.shard.memory.evicted))
+                .map(|replica| load(&replica.shard.limits.memory.evicted))
                 .fold(0.0, |sum, count| sum + count)
         }),
     )
@@ -248,7 +248,7 @@ const DISK: &[Metric] = &[
     gauge(
         "cairn_disk_full",
         "1 if a replica on the node refuses writes for lack of disk space.",
-        Always(|node| node.control.replicas().iter().any(|replica| replica.shard.disk.refuses_writes()).into()),
+        Always(|node| node.control.replicas().iter().any(|replica| replica.shard.limits.disk.refuses_writes()).into()),
     ),
     gauge(
         "cairn_disk_failing",
@@ -263,7 +263,7 @@ const DISK: &[Metric] = &[
     gauge(
         "cairn_snapshot_running",
         "1 while the node takes a snapshot of its home shard.",
-        Always(|node| (Arc::strong_count(&node.control.home().shard.saving) > 1).into()),
+        Always(|node| (node.control.home().shard.snapshots.is_saving()).into()),
     ),
     gauge(
         "cairn_audit_failing",
@@ -403,7 +403,7 @@ fn by_shard(node: &Service, value: impl Fn(&Replica) -> u64) -> Vec<Sample> {
 /// Builds one sample for database 0 and for each other database with keys. Each sample is the sum over the local
 /// replicas that clients see.
 fn by_database(node: &Service, value: fn(KeyCounts) -> usize) -> Vec<Sample> {
-    let served: Vec<_> = node.control.served().iter().map(|replica| replica.shard.summary()).collect();
+    let served: Vec<_> = node.control.served().iter().map(|replica| replica.shard.applied.summary()).collect();
     let sample = |database: usize| {
         let counts = || served.iter().map(|summary| summary.databases[database]);
         let is_shown = database == 0 || counts().any(|counts| counts.keys > 0);

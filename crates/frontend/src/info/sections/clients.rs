@@ -21,11 +21,12 @@ pub(super) fn clients(node: &Service, lines: &mut Lines) {
     lines.add("watching_clients", totals.watching);
     lines.add("clients_in_timeout_table", totals.with_timeout);
     let replicas = node.control.replicas();
-    let waited = replicas.iter().map(|replica| replica.shard.waited_keys());
+    let waited = replicas.iter().map(|replica| replica.shard.blocked.waited_keys());
     let (keys, keys_on_nokey) = waited.fold((0, 0), |sum, keys| (sum.0 + keys.0, sum.1 + keys.1));
     lines.add("total_blocking_keys", keys);
     lines.add("total_blocking_keys_on_nokey", keys_on_nokey);
-    let popped = replicas.iter().map(|replica| replica.shard.popped_for_nobody.load(Ordering::Relaxed)).sum::<u64>();
+    let popped =
+        replicas.iter().map(|replica| replica.shard.stats.popped_for_nobody.load(Ordering::Relaxed)).sum::<u64>();
     lines.add("cairn_popped_for_nobody", popped);
     let pause = node.pause.left(&node.clock);
     let (reason, actions) = match pause {

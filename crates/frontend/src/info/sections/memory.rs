@@ -69,13 +69,13 @@ pub(super) fn memory(node: &Service, lines: &mut Lines) {
     let sum = |counter: fn(&Shard) -> &AtomicU64| {
         replicas.iter().map(|replica| counter(&replica.shard).load(Ordering::Relaxed)).sum::<u64>()
     };
-    lines.add("lazyfree_pending_objects", sum(|shard| &shard.freeing));
-    lines.add("lazyfreed_objects", sum(|shard| &shard.freed));
+    lines.add("lazyfree_pending_objects", sum(|shard| &shard.stats.freeing));
+    lines.add("lazyfreed_objects", sum(|shard| &shard.stats.freed));
 }
 
 /// Adds the fields about the memory of connections and of the change feed's backlog.
 fn buffers(node: &Service, lines: &mut Lines) {
-    let backlog = node.control.home().shard.backlog.state();
+    let backlog = node.control.home().shard.changes.backlog.state();
     let replica_bytes = node.clients.totals(node.clock.monotonic_ns()).replica_bytes;
     lines.add("mem_replication_backlog", backlog.end - backlog.start);
     lines.add("mem_clients_slaves", replica_bytes);
@@ -94,7 +94,7 @@ fn shards(node: &Service, lines: &mut Lines) {
             false if Arc::ptr_eq(&replica, &home) => &mut followed,
             false => &mut hidden,
         };
-        *sum += replica.shard.data_bytes.load(Ordering::Relaxed);
+        *sum += replica.shard.applied.data_bytes();
     }
     lines.add("cairn_shard_bytes", home.shard.used_bytes());
     lines.add("cairn_led_bytes", led);
@@ -105,14 +105,14 @@ fn shards(node: &Service, lines: &mut Lines) {
         lines.add("cairn_node_memory_limit_source", sample.source);
         lines.add("cairn_node_headroom_bytes", node.stats.memory.free_bytes());
         lines.add("cairn_node_snapshot_reserve_bytes", node.stats.memory.snapshot_bytes());
-        lines.add("cairn_shard_headroom_bytes", home.shard.headroom.free_bytes());
+        lines.add("cairn_shard_headroom_bytes", home.shard.limits.headroom.free_bytes());
     }
 }
 
 /// Adds the shard's fields about scripts and functions.
 fn scripts(shard: &Shard, lines: &mut Lines) {
     let shard::Usage { script_count: count, script_bytes: bytes, .. } = shard.usage();
-    let functions = shard.functions();
+    let functions = shard.applied.functions();
     lines.add("used_memory_scripts_eval", bytes);
     lines.add("number_of_cached_scripts", count);
     lines.add("number_of_functions", functions.libraries.functions_count());

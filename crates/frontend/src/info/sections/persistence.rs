@@ -1,7 +1,5 @@
 //! The section Persistence of INFO. The Raft log and its snapshots stand for the append-only file.
 
-use std::sync::Arc;
-
 use raft::Clock;
 use shard::Replica;
 
@@ -19,7 +17,7 @@ pub(super) fn persistence(node: &Service, lines: &mut Lines) {
     // Changes that the newest RDB file does not have. They are durable anyway, because the log has them.
     lines.add("rdb_changes_since_last_save", node.changes_since_save());
     let (home, state) = (node.control.home(), node.persistence.saving.state());
-    let is_saving = state.running_since_ms().is_some() || Arc::strong_count(&home.shard.saving) > 1;
+    let is_saving = state.running_since_ms().is_some() || home.shard.snapshots.is_saving();
     lines.add("rdb_bgsave_in_progress", u8::from(is_saving));
     lines.add("rdb_last_save_time", node.last_save_seconds());
     let gave_up = |group: &raft::Group| group.snapshot_attempts().failure.is_some();
@@ -38,7 +36,7 @@ pub(super) fn persistence(node: &Service, lines: &mut Lines) {
     lines.add("rdb_last_load_keys_loaded", loaded);
     lines.add("aof_enabled", 1);
     log_rewrites(&home, lines);
-    lines.add("aof_last_write_status", if home.shard.disk.is_full() { "err" } else { "ok" });
+    lines.add("aof_last_write_status", if home.shard.limits.disk.is_full() { "err" } else { "ok" });
     let is_relaxed = node.config.current().relaxed_durability;
     lines.add("cairn_durability", if is_relaxed { "relaxed" } else { "synced" });
     lines.add("cairn_audit_status", if node.auth.audit.is_failing() { "err" } else { "ok" });
@@ -48,7 +46,7 @@ pub(super) fn persistence(node: &Service, lines: &mut Lines) {
 /// Adds the AOF rewrite fields. They describe the shard's snapshots, which shorten the Raft log as a rewrite shortens
 /// an AOF. BGREWRITEAOF starts a snapshot.
 fn log_rewrites(replica: &Replica, lines: &mut Lines) {
-    lines.add("aof_rewrite_in_progress", u8::from(Arc::strong_count(&replica.shard.saving) > 1));
+    lines.add("aof_rewrite_in_progress", u8::from(replica.shard.snapshots.is_saving()));
     // A snapshot never waits for BGSAVE.
     lines.add("aof_rewrite_scheduled", 0);
     let Some(attempts) = replica.group().map(raft::Group::snapshot_attempts) else { return };

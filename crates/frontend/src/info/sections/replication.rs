@@ -40,7 +40,7 @@ pub(super) fn replication(node: &Service, lines: &mut Lines) {
     // The reason quotes the source's commands. Replace `=`, because clients parse a value with `=` as a list of fields.
     lines.add("cairn_replication_error", halt.unwrap_or_default().replace('=', "_"));
     lines.add("cairn_inexact_keys", node.stats.inexact_keys.count());
-    let backlog = home.shard.backlog.state();
+    let backlog = home.shard.changes.backlog.state();
     lines.add("repl_backlog_active", u8::from(backlog.id.is_some()));
     lines.add("repl_backlog_size", backlog.retained_bytes);
     lines.add("repl_backlog_first_byte_offset", backlog.id.as_ref().map_or(0, |_| backlog.start + 1));
@@ -103,12 +103,12 @@ pub(super) fn raft(node: &Service, lines: &mut Lines) {
         lines.add("raft_silent_voters", silent.join(" "));
     }
     // The Raft group's status may be half a second old, so prefer the shard's own applied index.
-    let applied = home.shard.applied_index().max(index(status.applied));
+    let applied = home.shard.applied.index().max(index(status.applied));
     lines.add("raft_commit_index", index(status.committed).max(applied));
     lines.add("raft_applied_index", applied);
     lines.add("raft_snapshot_index", index(status.snapshot));
-    lines.add("raft_entries", node.control.home().shard.entries.load(Ordering::Relaxed));
-    lines.add("raft_commands", node.control.home().shard.commands.load(Ordering::Relaxed));
+    lines.add("raft_entries", node.control.home().shard.stats.entries.load(Ordering::Relaxed));
+    lines.add("raft_commands", node.control.home().shard.stats.commands.load(Ordering::Relaxed));
     lines.add("raft_log_bytes", status.log_bytes);
     lines.add("raft_lease_ms", node.control.home().lease_left_ms(node.clock.monotonic_ns()));
 }

@@ -23,13 +23,13 @@ pub(super) fn stats(node: &Service, lines: &mut Lines) {
     lines.write(format_args!("instantaneous_input_kbps:{:.2}\r\n", bytes_in / 1024.0));
     lines.write(format_args!("instantaneous_output_kbps:{:.2}\r\n", bytes_out / 1024.0));
     lines.add("rejected_connections", count(&node.clients.rejected));
-    lines.add("expired_keys", count(&node.control.home().shard.expired));
-    lines.add("expired_fields", count(&node.control.home().shard.expired_fields));
+    lines.add("expired_keys", count(&node.control.home().shard.stats.expired));
+    lines.add("expired_fields", count(&node.control.home().shard.stats.expired_fields));
     let replicas = node.control.replicas();
-    lines.add("evicted_keys", replicas.iter().map(|replica| count(&replica.shard.memory.evicted)).sum::<u64>());
+    lines.add("evicted_keys", replicas.iter().map(|replica| count(&replica.shard.limits.memory.evicted)).sum::<u64>());
     lines.add("evicted_clients", count(node.clients.evicted()));
     lines.add("evicted_scripts", node.control.home().shard.usage().evicted_script_count);
-    let (exceeded_ms, present_ms) = node.control.home().shard.memory.exceeded_ms(node.clock.monotonic_ns());
+    let (exceeded_ms, present_ms) = node.control.home().shard.limits.memory.exceeded_ms(node.clock.monotonic_ns());
     lines.add("total_eviction_exceeded_time", exceeded_ms);
     lines.add("current_eviction_exceeded_time", present_ms);
     lines.add("keyspace_hits", stats.hits());
@@ -101,7 +101,7 @@ pub(super) fn keyspace(node: &Service, lines: &mut Lines) {
         Asker { only: Some(replica), .. } => vec![Arc::clone(replica)],
         _ => node.control.served(),
     };
-    let summaries: Vec<_> = served.iter().map(|replica| replica.shard.summary()).collect();
+    let summaries: Vec<_> = served.iter().map(|replica| replica.shard.applied.summary()).collect();
     for database in 0..DATABASE_COUNT {
         let (mut keys, mut expiring, mut ttls_ms, mut hashes) = (0, 0, 0, 0);
         for counts in summaries.iter().map(|summary| summary.databases[database]) {

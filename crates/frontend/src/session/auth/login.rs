@@ -138,7 +138,7 @@ impl Login {
             return None;
         }
         let rules = self.identity.rules.get_or_init(|| CallerRules::of(user));
-        let is_known = replica.shard.try_read_data().is_some_and(|data| data.scripts.callers.keeps(&rules.hash));
+        let is_known = replica.shard.data.try_read().is_some_and(|data| data.scripts.callers.keeps(&rules.hash));
         let (mut out, mut ranges) = (Vec::new(), ArgumentRanges::default());
         rules.append_to(parse_stored(raw, &mut ranges).expect("it was a command that decoded"), is_known, &mut out);
         Some(out)

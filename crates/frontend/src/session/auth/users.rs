@@ -176,7 +176,7 @@ async fn commit_users(
         let has_unshared_edits = version == 0 && config.has_user_edits() && control.has_peers();
         let is_news = next != users || has_new_edits || has_unshared_edits;
         let stored = next.to_stored();
-        if !replica.shard.headroom.admits_metadata(stored.len()) && stored.len() > users.to_stored().len() {
+        if !replica.shard.limits.headroom.admits_metadata(stored.len()) && stored.len() > users.to_stored().len() {
             return Err(shard::NODE_OOM.into());
         }
         let is_done = match is_news {

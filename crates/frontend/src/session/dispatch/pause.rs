@@ -44,7 +44,7 @@ fn may_write(replica: &Replica, multi: &MultiState, spec: &Spec, arguments: Argu
             })
         }
         Handler::Script(ScriptCommand::Run(run)) if !run.is_read_only => {
-            let (call, data) = (ScriptCall::parse(spec, arguments).ok(), replica.shard.try_read_data());
+            let (call, data) = (ScriptCall::parse(spec, arguments).ok(), replica.shard.data.try_read());
             let found = call.zip(data).and_then(|(call, data)| ResolvedScript::of_call(run, call, &data.scripts).ok());
             !found.is_some_and(|found| found.only_reads(run))
         }

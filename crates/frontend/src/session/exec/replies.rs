@@ -141,7 +141,7 @@ impl Session {
             }
             Handler::Script(command) => {
                 let reads_data = matches!(command, commands::ScriptCommand::Exists | commands::ScriptCommand::Show);
-                let _data = if reads_data { Some(self.replica.shard.read_data().await) } else { None };
+                let _data = if reads_data { Some(self.replica.shard.data.read().await) } else { None };
                 script_status(&self.node, &self.client, &self.replica, *command, arguments, &mut exchange.reply)
             }
             Handler::Read(_) | Handler::Write(_) | Handler::Container => unreachable!("not queued as such"),

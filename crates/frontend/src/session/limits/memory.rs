@@ -102,7 +102,8 @@ impl Demand {
     fn is_negligible(self, shard: &Shard, staged: &Staged) -> bool {
         let is_short = || {
             let length = staged.item_bytes() + self.bytes;
-            shard.headroom.index_bytes_max(length).max(length as u64) <= shard.headroom.free_bytes() / UNRESERVED_SHARE
+            shard.limits.headroom.index_bytes_max(length).max(length as u64)
+                <= shard.limits.headroom.free_bytes() / UNRESERVED_SHARE
         };
         self.growth == Growth::Length
             && self.conversion_bytes == 0
@@ -157,7 +158,7 @@ impl MemoryLimit {
             // Such a command, like XREADGROUP, is exempt from `maxmemory`.
             self.needs_evaluation = match demand.growth {
                 Growth::Length => !self.reserved.reserve_for_worst_case(shard, demand.conversion_bytes),
-                Growth::AtMost(bytes) => bytes > shard.headroom.free_bytes() / UNRESERVED_SHARE,
+                Growth::AtMost(bytes) => bytes > shard.limits.headroom.free_bytes() / UNRESERVED_SHARE,
                 Growth::OfValues => true,
             };
             return Ok(());
@@ -171,7 +172,7 @@ impl MemoryLimit {
             Ok(Admission::Soon) => return Err(Stop::Wait(Next::Memory(bytes))),
             Ok(Admission::No) if adds_data => return Err(Rejection::OutOfMemory(self.reserved.refusal()).into()),
             Ok(Admission::No) => Admission::No,
-            Err(why) => return Err(Rejection::NotApplied(shard.not_applied_error(why, None, client.id)).into()),
+            Err(why) => return Err(Rejection::NotApplied(shard.role.not_applied_error(why, None, client.id)).into()),
         };
         self.is_short = admission == Admission::No;
         self.needs_evaluation = match demand.growth {
@@ -216,7 +217,7 @@ impl MemoryLimit {
         let shard = &replica.shard;
         if self.is_short {
             Shortage::Memory
-        } else if shard.disk.has_space(command_bytes) {
+        } else if shard.limits.disk.has_space(command_bytes) {
             Shortage::None
         } else {
             Shortage::Disk
@@ -238,12 +239,13 @@ impl Session {
         demand.conversion_bytes = self.conversion_bytes(demand.conversion_count, &exchange.staged);
         let shard = &self.replica.shard;
         let is_queued = self.multi.queued().is_some() && !command_kind::is_exec(spec);
-        demand.may_be_indexed = demand.adds_data && !is_queued && shard.headroom.index_bytes_max(demand.bytes) > 0;
+        demand.may_be_indexed =
+            demand.adds_data && !is_queued && shard.limits.headroom.index_bytes_max(demand.bytes) > 0;
         if matches!(spec.handler, Handler::Script(ScriptCommand::Load)) {
             let held_bytes = exchange.staged.item_bytes() + self.multi.queued().map_or(0, Transaction::bytes);
-            if exchange.must_wait() && shard.headroom.counts_metadata(held_bytes + demand.bytes) {
+            if exchange.must_wait() && shard.limits.headroom.counts_metadata(held_bytes + demand.bytes) {
                 return Err(Stop::Wait(Next::Replies));
-            } else if !shard.headroom.admits_metadata(held_bytes + demand.bytes) {
+            } else if !shard.limits.headroom.admits_metadata(held_bytes + demand.bytes) {
                 return Err(Rejection::OutOfMemory(NODE_OOM).into());
             }
         }
@@ -262,7 +264,7 @@ impl Session {
         memory.is_short = false;
         memory.needs_evaluation = false;
         let is_idle = memory.waited.is_none() && !memory.reserved.is_any();
-        if is_idle && !shard.memory.is_limited() && demand.is_negligible(shard, &exchange.staged) {
+        if is_idle && !shard.limits.memory.is_limited() && demand.is_negligible(shard, &exchange.staged) {
             return Ok(());
         }
         memory.check(&self.client, &self.replica, demand, exchange)
@@ -273,7 +275,8 @@ impl Session {
     fn demand(&self, spec: &Spec, arguments: Arguments<'_>, staged: &Staged) -> Demand {
         let shard = &self.replica.shard;
         let limits_for_feed = shard.limits_replies_for_feed();
-        let is_tight = |bytes: usize| (staged.item_bytes() + bytes) as u64 > shard.headroom.free_bytes() / SLIGHT_SHARE;
+        let is_tight =
+            |bytes: usize| (staged.item_bytes() + bytes) as u64 > shard.limits.headroom.free_bytes() / SLIGHT_SHARE;
         let is_at_risk = |spec: &Spec, arguments: Arguments<'_>, bytes: usize| {
             shard.may_lose_popped(spec, arguments)
                 || limits_for_feed && FeedEncoder::needs_long_reply(spec, arguments)
@@ -304,7 +307,7 @@ impl Session {
     /// What must be reserved for this many values that may change their encoding.
     #[inline]
     fn conversion_bytes(&self, count: usize, staged: &Staged) -> u64 {
-        let Shard { headroom, memory, .. } = &*self.replica.shard;
+        let shard::Limits { headroom, memory, .. } = &self.replica.shard.limits;
         let bytes_of = |count: usize| (count as u64).saturating_mul(headroom.conversion_bytes_max());
         let is_negligible = count == 0
             || !memory.is_limited() && bytes_of(staged.len() + count) <= headroom.free_bytes() / CONVERSION_SHARE;

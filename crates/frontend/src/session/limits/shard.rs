@@ -1,7 +1,5 @@
 //! Whether the shard accepts a write now, given its role, its disk and a slow script.
 
-use std::sync::atomic::Ordering;
-
 use commands::{Flags, Spec};
 use raft::Clock;
 use resp::Arguments;
@@ -13,14 +11,14 @@ use crate::session::BUSY;
 /// Whether a read may have a side effect that must be stored through the log, such as PFCOUNT's cached estimate or the
 /// deletion of an expired key.
 pub(crate) fn may_store(replica: &Replica, spec: &Spec) -> bool {
-    spec.stores_result.is_some() || !replica.shard.expires_actively.load(Ordering::Relaxed)
+    spec.stores_result.is_some() || !replica.shard.applied.expires_actively()
 }
 
 /// Whether a read can be staged as a write, to store its side effect. If not, the read replies at once and stores
 /// nothing.
 pub(crate) fn may_stage_as_write(node: &Service, replica: &Replica, spec: &Spec, arguments: Arguments<'_>) -> bool {
     let length = arguments.raw().len();
-    replica.shard.disk.has_space(length)
+    replica.shard.limits.disk.has_space(length)
         && length <= COMMAND_BYTES_MAX
         && write_refusal(node, replica, spec, length).is_none()
 }
@@ -40,13 +38,13 @@ pub(crate) fn write_refusal(
 /// Returns the MISCONF error if the command adds data and the disk is nearly full.
 pub(crate) fn disk_space_refusal(replica: &Replica, spec: &Spec, command_bytes: usize) -> Option<&'static str> {
     let adds_data = spec.flags.contains(Flags::DENYOOM);
-    (adds_data && !replica.shard.disk.has_space(command_bytes)).then_some(MISCONF)
+    (adds_data && !replica.shard.limits.disk.has_space(command_bytes)).then_some(MISCONF)
 }
 
 /// Whether a script has kept the shard's writes waiting for longer than `busy-reply-threshold`.
 pub(crate) fn is_busy_for_long(node: &Service, replica: &Replica) -> bool {
     let evaluated_since_ns = || replica.shard.evaluated_script().map(|script| script.since_ns);
-    replica.shard.slow_script_since_ns().or_else(evaluated_since_ns).is_some_and(|since_ns| {
+    replica.shard.data.slow_script_since_ns().or_else(evaluated_since_ns).is_some_and(|since_ns| {
         let threshold_ns = node.config.current().busy_reply_threshold_ms.saturating_mul(1_000_000);
         threshold_ns > 0 && node.clock.monotonic_ns().saturating_sub(since_ns) > threshold_ns
     })

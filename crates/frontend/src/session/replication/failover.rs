@@ -190,7 +190,7 @@ impl RunningFailover {
             home.confirm_reading(async |leader, group| control.read_index(leader, group).await).await
         };
         loop {
-            match self.home.shard.serving_state() {
+            match self.home.shard.role.serving_state() {
                 ServingState::Leading => return,
                 ServingState::Following if answers(&self.home).await => return,
                 _ => tokio::time::sleep(IDLE_POLL_EVERY).await,

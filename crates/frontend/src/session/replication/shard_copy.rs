@@ -126,7 +126,7 @@ impl ShardCopy {
     async fn open_snapshot(&mut self, node: &Service, words: &[Vec<u8>], reply: &mut Reply) -> Result<(), ErrorLine> {
         self.snapshot = None;
         let replica = led_replica(node, &words[0])?;
-        let key = replica.shard.read_data().await.settings().hash_key;
+        let key = replica.shard.data.read().await.settings().hash_key;
         let newest = replica.group().ok_or(NOT_LEADING)?.stored_snapshot().map_err(ErrorLine::err)?;
         let Some(mut snapshot) = newest else {
             reply.array(2);
@@ -272,7 +272,7 @@ async fn copy_log(node: &Service, words: &[Vec<u8>], reply: &mut Reply) -> Resul
         return Err(NOT_LEADING.into());
     }
     group.read_barrier().await.map_err(|_| NOT_LEADING)?;
-    let end = replica.shard.applied_index() + 1;
+    let end = replica.shard.applied.index() + 1;
     if from > end {
         return Err(ErrorLine::err(format!("the log of this shard ends before {from}")));
     }
@@ -296,9 +296,9 @@ async fn count_keys(node: &Service, words: &[Vec<u8>], reply: &mut Reply) -> Res
     let replica = led_replica(node, &words[0])?;
     // Read the index BEFORE counting the keys. Apply publishes an index only after it has unlocked the data, so the
     // counts are at least as new as the index.
-    let index = replica.shard.applied_index();
+    let index = replica.shard.applied.index();
     let (slots, counts) = {
-        let data = replica.shard.read_data().await;
+        let data = replica.shard.data.read().await;
         (data.open_slots().len() as u64, data.key_counts())
     };
     reply.array(2 + 2 * counts.len());
@@ -310,7 +310,7 @@ async fn count_keys(node: &Service, words: &[Vec<u8>], reply: &mut Reply) -> Res
 async fn list_scripts(node: &Service, reply: &mut Reply) {
     let mut scripts = BTreeSet::new();
     for replica in node.control.replicas() {
-        scripts.extend(replica.shard.read_data().await.scripts.table.loaded().cloned());
+        scripts.extend(replica.shard.data.read().await.scripts.table.loaded().cloned());
     }
     reply.array(scripts.len());
     scripts.into_iter().for_each(|body| reply.bulk(body));

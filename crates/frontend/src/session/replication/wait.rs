@@ -125,11 +125,11 @@ fn timeout_of(node: &Service, text: Option<&[u8]>) -> Result<Option<Duration>, E
 /// Returns the error for WAIT or WAITAOF if this replica does not lead. `on_replica` is the error for a follower.
 fn refuses_to_count(client: &Client, replica: &Replica, on_replica: &'static str) -> Option<ErrorLine> {
     let shard = &replica.shard;
-    match shard.serving_state() {
+    match shard.role.serving_state() {
         ServingState::Leading => None,
         ServingState::Following => Some(on_replica.into()),
         ServingState::Leaderless | ServingState::Awaiting => {
-            shard.refusal().map(|why| ErrorLine::new(shard.not_applied_error(why, None, client.id)))
+            shard.refusal().map(|why| ErrorLine::new(shard.role.not_applied_error(why, None, client.id)))
         }
     }
 }

@@ -30,7 +30,7 @@ impl FunctionRequest {
             return parse(0);
         }
         let _permit = node.scripts.compiling.acquire().await.expect("the semaphore is never closed");
-        let free_bytes = replica.shard.headroom.free_bytes();
+        let free_bytes = replica.shard.limits.headroom.free_bytes();
         let no_thread = |why| ErrorLine::err(format!("no thread could be started for the library: {why}"));
         let parsed = node.queries.run_on_thread(move || (parse(free_bytes), ())).await.map_err(no_thread)?;
         parsed.ok_or("ERR the node is stopping")?

@@ -212,7 +212,7 @@ impl Session {
                 // Nothing is staged yet, so the script fits. But it cannot be routed again if another replica leads now.
                 if self.stage_script(spec, arguments, None, exchange).is_repeated() {
                     let (slot, route) = (commands::slot_of(spec, arguments).ok().flatten(), self.client.route());
-                    self.replica.shard.write_not_applied(WriteRefusal::ReadOnly, slot, route, &mut exchange.reply);
+                    self.replica.shard.role.write_not_applied(WriteRefusal::ReadOnly, slot, route, &mut exchange.reply);
                 }
             }
             Err(Halt::Killed) => exchange.reply.error(RunningScript::killed_error(is_function)),

@@ -74,7 +74,7 @@ pub(crate) fn script_status(
 ) -> Next {
     match command {
         ScriptCommand::Exists => {
-            let data = replica.shard.data.read_recursive();
+            let data = replica.shard.data.blocking().read_recursive();
             let table = &data.scripts.table;
             reply.array(arguments.len() - 2);
             for name in arguments.iter().skip(2) {
@@ -85,7 +85,8 @@ pub(crate) fn script_status(
         }
         ScriptCommand::Show => {
             let hash = shard::parse_hash(arguments.get(2).unwrap_or_default());
-            match hash.and_then(|hash| replica.shard.data.read_recursive().scripts.table.get(&hash).cloned()) {
+            match hash.and_then(|hash| replica.shard.data.blocking().read_recursive().scripts.table.get(&hash).cloned())
+            {
                 Some(body) => reply.bulk(body),
                 None => reply.error(NO_SCRIPT),
             }
@@ -115,7 +116,7 @@ pub(super) fn kill_script(node: &Service, functions: bool, reply: &mut Reply) {
     let is_killed = meant.iter().filter(|script| script.kill()).count() > 0;
     let runs_another = !others.is_empty();
     let replicas = node.control.replicas();
-    let is_in_entry = || replicas.iter().any(|replica| replica.shard.slow_script_since_ns().is_some());
+    let is_in_entry = || replicas.iter().any(|replica| replica.shard.data.slow_script_since_ns().is_some());
     match (is_killed, runs_another) {
         (true, _) => reply.ok(),
         (false, true) if functions => reply.error(BUSY),

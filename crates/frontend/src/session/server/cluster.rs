@@ -115,7 +115,7 @@ impl Session {
         loop {
             match self.try_cluster_command(command, arguments, reply) {
                 Ok(next) => return next,
-                Err(busy) => drop(busy.shard.read_data().await),
+                Err(busy) => drop(busy.shard.data.read().await),
             }
             self.renew_routes();
         }
@@ -132,7 +132,7 @@ impl Session {
         let reads_keys = matches!(command, CountKeysInSlot | GetKeysInSlot | SetSlot | SlotStats);
         let replicas = if reads_keys { self.node.control.served() } else { Vec::new() };
         // While these locks are held, the command's `read_recursive` does not block.
-        let locks = replicas.iter().map(|replica| replica.shard.try_read_data().ok_or_else(|| Arc::clone(replica)));
+        let locks = replicas.iter().map(|replica| replica.shard.data.try_read().ok_or_else(|| Arc::clone(replica)));
         let _locks = locks.collect::<Result<Vec<_>, _>>()?;
         Ok(self.run_on_view(command, arguments, reply))
     }
@@ -395,7 +395,7 @@ fn replica_of_slot(node: &Service, routing: &Routing, slot: Slot) -> Arc<Replica
 /// How many keys a slot has in these databases.
 fn slot_key_count(node: &Service, routing: &Routing, slot: Slot, databases: Range<usize>) -> usize {
     let replica = replica_of_slot(node, routing, slot);
-    let data = replica.shard.data.read_recursive();
+    let data = replica.shard.data.blocking().read_recursive();
     let in_one = |database| data.slot_key_count(&Context::of_read(database, data.clock_ms(), 0, 0), slot);
     databases.map(in_one).sum()
 }
@@ -409,7 +409,7 @@ fn slot_keys(
     reply: &mut Reply,
 ) {
     let replica = replica_of_slot(node, routing, slot);
-    let data = replica.shard.data.read_recursive();
+    let data = replica.shard.data.blocking().read_recursive();
     let context = Context::of_read(command_context.database(), data.clock_ms(), 0, 0);
     let keys: Vec<&[u8]> = data.slot_keys(&context, slot).take(count).collect();
     reply.array(keys.len());

@@ -13,7 +13,8 @@ const RATIO_MAX: f64 = 2.0;
 
 pub(crate) fn memory_stats(node: &Service, reply: &mut Reply) {
     let usage = node.memory_usage();
-    let keys = node.control.replicas().iter().map(|replica| replica.shard.summary().key_count() as u64).sum::<u64>();
+    let keys =
+        node.control.replicas().iter().map(|replica| replica.shard.applied.summary().key_count() as u64).sum::<u64>();
     let [fragmentation, allocator_rss_overhead, rss_overhead] =
         [usage.fragmentation(), usage.allocator_rss_overhead(), usage.rss_overhead()]
             .map(|beyond| beyond.map(|MemoryOverhead { ratio, bytes }| (ratio, bytes)).unzip());

@@ -68,7 +68,7 @@ pub(super) fn snapshot_in_background(replica: &Arc<Replica>, reply: &mut Reply) 
     let replica = Arc::clone(replica);
     // Mark the snapshot as running BEFORE the reply: tools call INFO next, and take `aof_rewrite_in_progress:0` to
     // mean that it has finished.
-    let in_progress = Arc::clone(&replica.shard.saving);
+    let in_progress = replica.shard.snapshots.begin();
     drop(tasks::spawn(async move {
         if let Err(why) = take_snapshot(&replica).await {
             tracing::error!(%why, "no snapshot was taken");

@@ -15,7 +15,7 @@ pub(super) async fn nearly_full(mut leader: Member) -> Member {
     let sample = |data_bytes: u64| {
         Some(MemorySample { source: "test", limit_bytes: 0, free_bytes: 26_000_000 - data_bytes.cast_signed() })
     };
-    leader.shard.stats.memory.set_probe(sample);
+    leader.shard.stats.node.memory.set_probe(sample);
     leader
 }
 
@@ -75,7 +75,7 @@ async fn a_replica_frees_its_keys_before_it_loads_a_snapshot_and_shows_none_mean
     struct Checked(Arc<Shard>, Option<Bytes>);
     impl raft::SnapshotReader for Checked {
         async fn read(&mut self) -> std::io::Result<Option<Bytes>> {
-            assert!(self.0.try_read_data().is_none() && self.0.data.read().key_count(0) == 0);
+            assert!(self.0.data.try_read().is_none() && self.0.data.blocking().read().key_count(0) == 0);
             Ok(self.1.take())
         }
     }
@@ -85,5 +85,5 @@ async fn a_replica_frees_its_keys_before_it_loads_a_snapshot_and_shows_none_mean
     let snapshot = Checked(Arc::clone(&follower.shard), Some(leader.snapshot().await));
     let installing = follower.machine.install(LogId { term: 1, index: 9 }, snapshot);
     beside(&mut follower.apply_thread, installing).await.unwrap();
-    assert_eq!(follower.shard.try_read_data().map(|data| data.key_count(0)), Some(2));
+    assert_eq!(follower.shard.data.try_read().map(|data| data.key_count(0)), Some(2));
 }

@@ -29,7 +29,7 @@ async fn a_skipped_item_changes_nothing_else() {
         follower.follow(&entries).await;
         leader.run("DEL bad").await;
         let state = |member: &Member| {
-            let (data, mut reply) = (member.shard.data.read(), Reply::new(Protocol::Resp2));
+            let (data, mut reply) = (member.shard.data.blocking().read(), Reply::new(Protocol::Resp2));
             for raw in ["SMEMBERS set", "MGET good bad"].map(encode) {
                 let mut ranges = ArgumentRanges::default();
                 let command = resp::parse_stored(&raw, &mut ranges).unwrap();

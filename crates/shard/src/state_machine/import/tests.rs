@@ -50,7 +50,7 @@ async fn the_entry_of_a_failed_command_halts_the_import() {
         StateMachine::new(Arc::clone(&shard), raft::DynClock::new(NoClock), Box::new(|_| ()));
     let at = |offset| Stage::Following { replication_id: "id".to_owned(), offset, database: 0 };
     let state = || {
-        let data = shard.data.read();
+        let data = shard.data.blocking().read();
         (data.import.clone().unwrap().stage, data.key_count(0))
     };
     let test = async {

@@ -79,7 +79,7 @@ impl Side {
 
     /// The keys of these slots that are visible to clients.
     fn seen(&self, slots: &SlotSet) -> Vec<(Vec<u8>, Option<u64>, u64)> {
-        let data = self.shard.data.read();
+        let data = self.shard.data.blocking().read();
         let frozen = data.freeze();
         let digest = |value| {
             let mut digest = Digest::new();
@@ -167,19 +167,19 @@ async fn play(seed: u64, source: &mut Side, target: &mut Side) {
     target.take_slots(AFTER, of_target, outcome).await;
     let (winner, loser) = if is_moved { (&*target, &*source) } else { (&*source, &*target) };
     // Keys that had expired when the slots were closed may be gone by now.
-    let now_ms = winner.shard.data.read().clock_ms();
+    let now_ms = winner.shard.data.blocking().read().clock_ms();
     let live = |keys: Vec<(Vec<u8>, Option<u64>, u64)>| -> Vec<_> {
         keys.into_iter().filter(|(_, expires_at_ms, _)| expires_at_ms.is_none_or(|at_ms| at_ms > now_ms)).collect()
     };
     assert_eq!(live(winner.seen(&slots)), live(closed), "seed {seed}, moved: {is_moved}");
-    assert!(loser.seen(&slots).is_empty() && loser.shard.data.read().importing_count() == 0);
+    assert!(loser.seen(&slots).is_empty() && loser.shard.data.blocking().read().importing_count() == 0);
     assert!(!source.shard.held_slots.is_any() && !target.shard.held_slots.is_any());
-    let serves = |side: &Side| side.shard.data.read().serves(Slot::new(5).unwrap());
+    let serves = |side: &Side| side.shard.data.blocking().read().serves(Slot::new(5).unwrap());
     assert_eq!((serves(source), serves(target)), (!is_moved, is_moved));
     // A late step of a finished migration has no effect.
     copy((source, target), &slots, &mut None, &mut 0, true).await;
     source.apply(Batch::of_step(&[], &close_words(MIGRATION, &others), 0, 0)).await;
-    assert!(target.shard.data.read().importing_count() == 0 && !source.shard.held_slots.is_any());
+    assert!(target.shard.data.blocking().read().importing_count() == 0 && !source.shard.held_slots.is_any());
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn whoever_gets_the_slots_has_all_keys() {
 /// runs, and the target has not applied the outcome yet.
 async fn change_leader_after_last_chunk(source: &mut Side, target: &mut Side) {
     let (all, none) = (SlotSet::all(), SlotSet::new());
-    let may_begin_copy = |side: &Side, number| side.shard.data.read().may_begin_copy(number);
+    let may_begin_copy = |side: &Side, number| side.shard.data.blocking().read().may_begin_copy(number);
     source.apply(Batch::of_fence(&FencedSlots { version: BEFORE, slots: all.clone() }, 0)).await;
     assert!(may_begin_copy(source, MIGRATION), "the migration is newer than the fence");
     source.take_slots(MIGRATION + 1, &all, MigrationOutcome::Runs).await;
@@ -211,7 +211,7 @@ async fn change_leader_after_last_chunk(source: &mut Side, target: &mut Side) {
     assert!(!may_begin_copy(source, MIGRATION), "the slots are closed");
     copy((source, target), &all, &mut None, &mut 0, true).await;
     source.take_slots(AFTER, &none, MigrationOutcome::Moved).await;
-    assert!(source.seen(&all).is_empty() && target.shard.data.read().importing_count() > 0);
+    assert!(source.seen(&all).is_empty() && target.shard.data.blocking().read().importing_count() > 0);
     assert!(!may_begin_copy(source, MIGRATION), "an empty copy would replace the only keys that are left");
     assert!(may_begin_copy(source, AFTER + 1), "a later migration is not affected");
 }
@@ -252,11 +252,11 @@ fn watch_notices_a_swap_of_migrated_keys_with_the_same_name() {
     with_sides(async |source, target| {
         for (database, colour) in [(0, b"blue"), (1, b"pink")] {
             let value = Value::String(colour.to_vec(), false);
-            source.shard.data.write().put(&Context::of_entry(database, 0, 0), b"key", value, None);
+            source.shard.data.blocking().write().put(&Context::of_entry(database, 0, 0), b"key", value, None);
         }
         copy((source, target), &SlotSet::all(), &mut None, &mut 0, true).await;
         target.take_slots(AFTER, &SlotSet::all(), MigrationOutcome::Moved).await;
-        let (mut data, context) = (target.shard.data.write(), Context::of_entry(0, 0, 0));
+        let (mut data, context) = (target.shard.data.blocking().write(), Context::of_entry(0, 0, 0));
         let mark = data.watch_mark(&context, b"key");
         data.swap(0, 1);
         assert_eq!((mark.present, data.key_count(0)), (true, 1));
@@ -280,7 +280,7 @@ fn a_last_chunk_with_a_damaged_key_never_looks_imported() {
     }
     with_sides(async move |_, target| {
         let shard = Arc::clone(&target.shard);
-        let next_chunk = move || shard.data.read().migrations.next_chunk(MIGRATION, 1);
+        let next_chunk = move || shard.data.blocking().read().migrations.next_chunk(MIGRATION, 1);
         let reader = std::thread::spawn(move || std::iter::repeat_with(next_chunk).find(|next| *next != Ok(0)));
         target.apply(only_chunk(keys).to_batch(0)).await;
         assert_eq!(reader.join().expect("it only reads"), Some(Err("a key arrived damaged")));
