@@ -4,17 +4,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use resp::Value;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+use resp_client::{Client, Error, Limits};
+use tokio::io::DuplexStream;
 use tokio::sync::Mutex;
 use tonic::{Code, Status};
 
 use crate::Host;
 
+/// The server is this very node, and its calls have their own timeouts and limits.
+const LIMITS: Limits = Limits { read_timeout: None, write_timeout: None, reply_bytes_max: usize::MAX };
+
+type Link = Client<DuplexStream>;
+
 pub(crate) struct Caller {
     pub(crate) host: Box<dyn Host>,
     /// The client connection that the last call used, with the `authorization` header that logged it in. Reusing it
     /// means that a page that polls every second logs in only once.
-    idle: Mutex<Option<(Vec<u8>, DuplexStream)>>,
+    idle: Mutex<Option<(Vec<u8>, Link)>>,
     is_logged_in: AtomicBool,
 }
 
@@ -58,11 +64,11 @@ impl Caller {
         answer
     }
 
-    async fn log_in(&self, authorization: &[u8]) -> Result<DuplexStream, Status> {
+    async fn log_in(&self, authorization: &[u8]) -> Result<Link, Status> {
         if let Some(why) = self.host.protected_mode_refusal() {
             return Err(status(why));
         }
-        let mut link = self.host.connect().map_err(Status::resource_exhausted)?;
+        let mut link = Client::new(self.host.connect().map_err(Status::resource_exhausted)?, LIMITS);
         if !authorization.is_empty() {
             let malformed = || Status::unauthenticated("The header authorization must be: Basic base64(user:password)");
             let (user, password) = login(authorization).ok_or_else(malformed)?;
@@ -82,23 +88,19 @@ fn login(authorization: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
     Some((if user.is_empty() { b"default".to_vec() } else { user.to_vec() }, password[1..].to_vec()))
 }
 
-async fn send(link: &mut DuplexStream, words: &[&[u8]]) -> Result<(), Status> {
-    let mut command = Vec::new();
-    resp::write_command(&mut command, words.iter().copied());
-    link.write_all(&command).await.map_err(|_| Status::unavailable("The node has closed the connection"))
+async fn send(link: &mut Link, words: &[&[u8]]) -> Result<(), Status> {
+    link.send(words).await.map_err(|_| Status::unavailable("The node has closed the connection"))
 }
 
-async fn receive(link: &mut DuplexStream) -> Result<Vec<u8>, Status> {
-    let mut bytes = Vec::with_capacity(8 * 1024);
-    while link.read_buf(&mut bytes).await? > 0 {
-        match resp::parse_reply(&bytes) {
-            Ok(None) => (),
-            Ok(Some((Value::Bulk(answer) | Value::Simple(answer), _))) => return Ok(answer),
-            Ok(Some((Value::Error(line), _))) => return Err(status(&String::from_utf8_lossy(&line))),
-            _ => return Err(Status::internal("The reply of the node cannot be read")),
+async fn receive(link: &mut Link) -> Result<Vec<u8>, Status> {
+    match link.reply().await {
+        Ok(Value::Bulk(answer) | Value::Simple(answer)) => Ok(answer),
+        Err(Error::Refused(line)) => Err(status(&line)),
+        Err(Error::Closed | Error::Io(_)) => {
+            Err(Status::unknown("The node has closed the connection: the call may or may not have been done"))
         }
+        _ => Err(Status::internal("The reply of the node cannot be read")),
     }
-    Err(Status::unknown("The node has closed the connection: the call may or may not have been done"))
 }
 
 /// Converts an error reply to a gRPC status.

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use psync::PsyncReply;
 use rdb::{FileItem, FileReader};
 use resp::ArgumentRanges;
 
@@ -78,11 +79,9 @@ impl ReplicationStream {
         introduce(&mut link)?;
         link.send_command(&[b"PSYNC", b"?", b"-1"])?;
         let line = link.line()?;
-        let position = line.strip_prefix("+FULLRESYNC ").and_then(|rest| rest.split_once(' '));
-        let position =
-            position.and_then(|(id, offset)| Some((id.to_owned(), u64::try_from(offset.parse::<i64>().ok()?).ok()?)));
-        let (id, offset) =
-            position.ok_or_else(|| format!("{} refuses PSYNC: {}", link.address(), line.trim_start_matches('-')))?;
+        let Some(PsyncReply::Full { id, offset }) = PsyncReply::parse(&line) else {
+            return Err(format!("{} refuses PSYNC: {}", link.address(), line.trim_start_matches('-')));
+        };
         Ok(Self { link, id, offset, unread: Vec::new(), commands: LogCommands::default(), report: Report::default() })
     }
 
@@ -137,7 +136,7 @@ impl ReplicationStream {
         let next = self.offset + self.unread.len() as u64 + 1;
         introduce(&mut link)?;
         link.send_command(&[b"PSYNC", self.id.as_bytes(), next.to_string().as_bytes()])?;
-        if !link.line()?.starts_with("+CONTINUE") {
+        if !matches!(PsyncReply::parse(&link.line()?), Some(PsyncReply::Partial { .. })) {
             return Err(format!("{} no longer has the changes that were missed", link.address()));
         }
         self.link = link;

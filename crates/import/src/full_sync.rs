@@ -1,31 +1,12 @@
 //! Receives the RDB file of a full sync, and decides whether a source can afford to send one.
 
+use psync::{Delimiter, MARK_BYTES};
+
 use crate::remote::info::InfoFields;
 use crate::remote::link::{Failure, Link};
 
-/// The length of the mark that ends a diskless transfer.
-const MARK_BYTES: usize = 40;
 /// A full cache may evict this fraction of its memory for the backlog.
 const EVICTED_DIVISOR: u64 = 100;
-
-/// How a master delimits the RDB file of a full sync.
-pub enum Delimiter {
-    /// The file has this many bytes.
-    Length(u64),
-    /// A diskless transfer: this mark follows the file.
-    Mark(Vec<u8>),
-}
-
-impl Delimiter {
-    /// Parses the line that precedes the file: `$LENGTH` or `$EOF:MARK`.
-    pub fn parse(line: &str) -> Option<Self> {
-        let rest = line.strip_prefix('$')?;
-        match rest.strip_prefix("EOF:") {
-            Some(mark) => (mark.len() == MARK_BYTES).then(|| Self::Mark(mark.into())),
-            None => rest.parse().ok().map(Self::Length),
-        }
-    }
-}
 
 /// The rest of an RDB file that a master is sending.
 pub(crate) struct Transfer {

@@ -66,7 +66,6 @@ pub use files::manifest::Manifest;
 pub use files::reader::{ReadStatus, Reader, ReaderOptions};
 pub use files::replay::Replay;
 pub use files::source::{Source, SourceOptions};
-pub use full_sync::Delimiter;
 pub use indexes::Indexes;
 pub use modules::LoadedModules;
 pub use remote::layout::Endpoint;

@@ -107,8 +107,8 @@ async fn send_replicaof(node: &Service, address: &str, master: &str, dry_run: bo
         return Ok(());
     }
     let port = hostport::port(master).unwrap_or_default().to_string();
-    match link.ask(&[b"REPLICAOF", hostport::host(master).as_bytes(), port.as_bytes()]).await {
-        Ok(reply) if !reply.starts_with("+OK") => Err(io::Error::other(reply)),
+    match link.call(&[b"REPLICAOF", hostport::host(master).as_bytes(), port.as_bytes()]).await {
+        Err(refusal @ resp_client::Error::Refused(_)) => Err(refusal.into()),
         // The server restarts to join, perhaps before it has replied.
         _ => Ok(()),
     }

@@ -18,6 +18,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use platform::{DynStream, tasks};
+use psync::{Delimiter, MARK_BYTES, PsyncReply};
 use raft::Clock;
 use rdb::{FieldTtls, FileContents, FileOptions};
 use shard::{CutOff, FeedConsumer, FeedCopy, Replica};
@@ -189,19 +190,19 @@ impl Connection {
         feed_stream.feed.limit(self.settings.client_output_buffer_limit.replica.hard_bytes);
         match copy {
             None => {
-                let id = feed_stream.feed.id();
-                let line =
-                    if call.announced.has_capa_psync2 { format!("+CONTINUE {id}\r\n") } else { "+CONTINUE\r\n".into() };
+                let line = PsyncReply::Partial {
+                    id: call.announced.has_capa_psync2.then(|| feed_stream.feed.id().to_owned()),
+                };
                 node.replication.consumers.resumed.fetch_add(1, Ordering::Relaxed);
                 tracing::info!("a consumer of the change feed resumes at its offset: {}", self.session.line());
-                self.send(line.into_bytes(), Some(&mut feed_stream), stream).await?;
+                self.send(line.encode(), Some(&mut feed_stream), stream).await?;
             }
             Some((contents, id, offset, permit)) => {
                 node.replication.consumers.full.fetch_add(1, Ordering::Relaxed);
                 tracing::info!("a consumer of the change feed gets a full copy: {}", self.session.line());
                 if call.has.is_some() {
-                    let line = format!("+FULLRESYNC {id} {offset}\r\n");
-                    self.send(line.into_bytes(), Some(&mut feed_stream), stream).await?;
+                    let line = PsyncReply::Full { id: id.clone(), offset };
+                    self.send(line.encode(), Some(&mut feed_stream), stream).await?;
                 }
                 feed_stream.reader.set_state("send_bulk");
                 self.send_file(call, contents, Some((id, offset)), Some(&mut feed_stream), stream).await?;
@@ -325,14 +326,14 @@ impl Connection {
             .map_err(|why| FeedEnd::Closed(why.to_string()))?;
         let FullCopy { length, mut chunks } = copy;
         let mark: String = (0..3).map(|_| format!("{:016x}", node.control.random.next_u64())).collect();
-        let mark = &mark[..40];
+        let mark = &mark[..MARK_BYTES];
         let head = if uses_eof_mark {
-            format!("$EOF:{mark}\r\n")
+            Delimiter::Mark(mark.into())
         } else {
             let length = self.with_keepalive(length, stream).await?;
-            format!("${}\r\n", length.map_err(|_| FeedEnd::Closed("the file cannot be written".to_owned()))?)
+            Delimiter::Length(length.map_err(|_| FeedEnd::Closed("the file cannot be written".to_owned()))?)
         };
-        self.send(head.into_bytes(), feed_stream.as_deref_mut(), stream).await?;
+        self.send(head.encode(), feed_stream.as_deref_mut(), stream).await?;
         let aborted = || FeedEnd::Closed("the node has no memory to keep the data for the file".to_owned());
         while let Some(chunk) = chunks.recv().await.ok_or_else(aborted)? {
             self.send(chunk, feed_stream.as_deref_mut(), stream).await?;

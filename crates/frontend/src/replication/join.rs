@@ -16,7 +16,7 @@ use resp::{Arguments, Reply};
 
 use crate::client::registry::Client;
 use crate::not_done::error_line;
-use crate::replication::source_link::{Login, SourceLink};
+use crate::replication::source_link::{Invitation, Login, SourceLink};
 use crate::service::Service;
 use crate::shutdown::Restart;
 
@@ -25,58 +25,6 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 const PROBE_EVERY: Duration = Duration::from_millis(100);
 /// REPLICAOF waits this long to learn whether an address belongs to the server's own shard.
 const IDENTIFIED_WITHIN: Duration = Duration::from_secs(1);
-/// The most lines that are read of a reply to INFO.
-const INFO_LINES_MAX: usize = 10_000;
-
-/// The reply to SHARDJOIN.
-pub(crate) struct Invitation {
-    /// The peer address of the other server.
-    pub(crate) peer: String,
-    /// This server's host, as the other server sees it.
-    pub(crate) host: String,
-}
-
-impl SourceLink {
-    /// Sends INFO with these words, and returns the lines of its reply.
-    pub(crate) async fn info(&mut self, words: &[&[u8]]) -> io::Result<Vec<String>> {
-        let length = self.ask(words).await?;
-        if !length.starts_with('$') {
-            return Err(io::Error::other(length));
-        }
-        // The reply to PING ends the lines of INFO.
-        let (mut line, mut lines) = (self.ask(&[b"PING"]).await?, Vec::new());
-        while !line.starts_with(['+', '-']) {
-            if lines.len() == INFO_LINES_MAX {
-                return Err(io::Error::other("its reply to INFO does not end"));
-            }
-            lines.push(std::mem::replace(&mut line, self.line().await?));
-        }
-        Ok(lines)
-    }
-
-    /// Sends SHARDJOIN, and returns the invitation; `None` if the other server is not a Cairn server.
-    pub(crate) async fn invitation(&mut self) -> io::Result<Option<Invitation>> {
-        let line = self.ask(&[b"SHARDJOIN"]).await?;
-        if line.starts_with("-ERR unknown command") {
-            return Ok(None);
-        }
-        if line != "*2" {
-            return Err(io::Error::other(format!(
-                "it refuses to add this server to its shard: {}",
-                line.trim_start_matches("-ERR ")
-            )));
-        }
-        let mut words = Vec::new();
-        for _ in 0..2 {
-            // Skip the length of the bulk string, and read its text, which is an address.
-            self.line().await?;
-            words.push(self.line().await?);
-        }
-        let [peer, host] =
-            <[String; 2]>::try_from(words).map_err(|_| io::Error::other("its reply to SHARDJOIN is malformed"))?;
-        Ok(Some(Invitation { peer, host }))
-    }
-}
 
 impl Service {
     /// SHARDJOIN: opens this server's peer port, and replies with its peer address and the client's host. With

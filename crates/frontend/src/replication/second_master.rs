@@ -67,9 +67,8 @@ async fn notify(node: &Service, member: &Member) -> bool {
         Ok(link) => link,
         Err(why) => return why.kind() != io::ErrorKind::ConnectionRefused,
     };
-    match link.ask(&[b"SHARDJOIN", b"LISTEN"]).await.as_deref() {
-        Ok("+OK") => (),
-        refusal => return !refusal.is_ok_and(|line| line.starts_with("-LOADING")),
+    if let Err(why) = link.call(&[b"SHARDJOIN", b"LISTEN"]).await {
+        return !matches!(why, resp_client::Error::Refused(line) if line.starts_with("LOADING"));
     }
     // The link to that port may still back off.
     while !node.control.notify_second_master(member).await {

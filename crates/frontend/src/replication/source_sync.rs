@@ -11,15 +11,17 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use import::{Batch, Delimiter, Indexes, LoadedModules, LogCommands, ReadStatus, Reader, ReaderOptions, Report};
+use import::{Batch, Indexes, LoadedModules, LogCommands, ReadStatus, Reader, ReaderOptions, Report};
 use keyspace::DATABASE_COUNT;
+use platform::DynStream;
+use psync::{Delimiter, MasterLink, PsyncReply};
 use raft::Clock;
 use resp::ArgumentRanges;
 use shard::{DEMOTED, ImportStopped, Stage};
 
 use crate::persistence::loader::Loader;
 use crate::replication::following::{SCHEME, Source, address_of};
-use crate::replication::source_link::{Login, PsyncReply, SILENT, SILENT_MAX, SourceLink};
+use crate::replication::source_link::{Login, SILENT_MAX, SourceLink};
 use crate::replication::source_pubsub::SourceMessages;
 use crate::service::Service;
 
@@ -81,8 +83,9 @@ impl Service {
         // The directives came with Redis 8.
         let has_modules = source.progress().major_version >= Some(8);
         let other_defaults = if has_modules { link.other_defaults().await? } else { Vec::new() };
+        let mut link = link.introduce(&self.config.current()).await?;
         let known = self.position_in(&source.address).await;
-        let (position, new_id) = match link.synchronize(known.as_ref()).await? {
+        let (position, new_id) = match link.synchronize(known.as_ref().map(|(id, offset, _)| (&**id, *offset))).await? {
             PsyncReply::Full { id, offset } => {
                 let database = self.full_sync(&mut link, source, &id, offset).await?;
                 ((id, offset, database), None)
@@ -115,7 +118,7 @@ impl Service {
         ended
     }
 
-    /// Connects, logs in and introduces this server as a replica.
+    /// Connects and logs in. Joins the shard of the source instead, if that is a Cairn server.
     async fn connect_to(&self, source: &Source) -> Result<SourceLink, SyncError> {
         let (settings, address) = (self.config.current(), source.address.to_string());
         let mut link = SourceLink::open(self.process.connect, address.clone(), &Login::of(&settings)).await?;
@@ -130,13 +133,18 @@ impl Service {
         }
         let major_version = link.major_version().await?;
         source.update_progress(|progress| progress.major_version = major_version);
-        link.introduce(&settings).await?;
         Ok(link)
     }
 
     /// Receives a full copy, and replaces the data with it once it is complete. Returns the database that is selected
     /// at the start of the stream.
-    async fn full_sync(&self, link: &mut SourceLink, source: &Source, id: &str, offset: u64) -> Result<u8, SyncError> {
+    async fn full_sync(
+        &self,
+        link: &mut MasterLink<DynStream>,
+        source: &Source,
+        id: &str,
+        offset: u64,
+    ) -> Result<u8, SyncError> {
         let address = &source.address;
         tracing::info!("a full copy of {address} begins");
         source.update_progress(|progress| progress.copies_begun = progress.copies_begun.saturating_add(1));
@@ -160,7 +168,12 @@ impl Service {
     }
 
     /// Receives the RDB file, and loads its keys into a copy that clients do not see yet.
-    async fn copy(&self, link: &mut SourceLink, loader: &mut Loader, source: &Source) -> Result<Report, SyncError> {
+    async fn copy(
+        &self,
+        link: &mut MasterLink<DynStream>,
+        loader: &mut Loader,
+        source: &Source,
+    ) -> Result<Report, SyncError> {
         let transfer = link.transfer().await?;
         let options = ReaderOptions {
             now_ms: self.clock.wall_ms(),
@@ -236,7 +249,7 @@ impl Service {
     /// Applies the source's replication stream, starting at `offset` with `database` selected, until the link ends.
     async fn stream(
         &self,
-        link: &mut SourceLink,
+        link: &mut MasterLink<DynStream>,
         mut loader: Loader,
         source: &Source,
         id: &str,
@@ -255,7 +268,7 @@ impl Service {
             match tokio::time::timeout(ACKNOWLEDGE_EVERY, link.take(None)).await {
                 Ok(bytes) => unread.extend_from_slice(&bytes?),
                 Err(_) if self.clock.monotonic_ns().saturating_sub(heard_ns) > SILENT_MAX.as_nanos() as u64 => {
-                    return Err(SyncError::link(SILENT));
+                    return Err(SyncError::link(resp_client::Error::Silent(SILENT_MAX)));
                 }
                 Err(_) => continue,
             }

@@ -5,9 +5,12 @@ use std::fmt;
 use std::io::{self, Read, Write};
 
 use resp::Value;
+use resp_client::{Input, auth_command};
 
 /// How many bytes are read at once.
 const READ_BYTES: usize = 64 << 10;
+
+const NOT_RESP: &str = "its reply is not RESP: is it another service, or does it need TLS?";
 
 /// A byte stream to a server.
 pub trait Stream: Read + Write {}
@@ -48,9 +51,7 @@ pub struct Link {
     address: String,
     stream: Box<dyn Stream>,
     out: Vec<u8>,
-    input: Vec<u8>,
-    /// How much of `input` was consumed.
-    consumed: usize,
+    input: Input,
     database: u8,
     /// Why the connection has failed. A failed connection is never used again, because a late reply would be mistaken
     /// for the reply to the next command.
@@ -68,13 +69,10 @@ impl Link {
     pub(crate) fn open(connect: &Connect, address: &str, user: &str, password: &[u8]) -> Result<Self, Failure> {
         let lost = |error| Failure::Lost(format!("{address} cannot be reached: {error}"));
         let stream = connect(address).map_err(lost)?;
-        let (out, input, waiting) = (Vec::new(), Vec::new(), VecDeque::new());
-        let mut link =
-            Self { address: address.to_owned(), stream, out, input, consumed: 0, database: 0, failure: None, waiting };
+        let (out, input, waiting) = (Vec::new(), Input::default(), VecDeque::new());
+        let mut link = Self { address: address.to_owned(), stream, out, input, database: 0, failure: None, waiting };
         if !password.is_empty() {
-            let words = [b"AUTH", user.as_bytes(), password];
-            let words = if user.is_empty() { &[b"AUTH", password][..] } else { &words[..] };
-            match link.call(words) {
+            match link.call(&auth_command(user, password)) {
                 Ok(_) => (),
                 // Tolerate AUTH on a server without a password. The container image passes the peer secret as the
                 // password even if clients need none.
@@ -186,25 +184,23 @@ impl Link {
 
     /// Reads the next non-empty line.
     pub(crate) fn line(&mut self) -> Result<String, String> {
-        let mut line = Vec::new();
-        while line.len() < READ_BYTES {
-            match self.bytes(1)?[0] {
-                b'\n' if !line.is_empty() => break,
-                b'\n' | b'\r' => (),
-                byte => line.push(byte),
+        loop {
+            match self.input.take_line() {
+                Some(line) => return Ok(line),
+                None if self.input.unread().len() > READ_BYTES => return Err(self.lost(&io::Error::other(NOT_RESP))),
+                None => self.read().map_err(|error| self.lost(&error))?,
             }
         }
-        Ok(String::from_utf8_lossy(&line).into_owned())
     }
 
     /// Reads the next bytes: at least one, and at most `count_max`.
     pub(crate) fn bytes(&mut self, count_max: u64) -> Result<Vec<u8>, String> {
-        if self.consumed == self.input.len() {
-            self.read().map_err(|error| self.lost(&error))?;
+        loop {
+            match self.input.take_bytes(count_max) {
+                Some(bytes) => return Ok(bytes),
+                None => self.read().map_err(|error| self.lost(&error))?,
+            }
         }
-        let start = self.consumed;
-        self.consumed += usize::try_from(count_max).unwrap_or(usize::MAX).min(self.input.len() - start);
-        Ok(self.input[start..self.consumed].to_vec())
     }
 
     /// Queues a command for the next flush, preceded by a SELECT if necessary. [`Self::next`] returns `number` with the
@@ -254,17 +250,10 @@ impl Link {
 
     fn reply(&mut self) -> io::Result<Value> {
         loop {
-            match resp::parse_reply(&self.input[self.consumed..]) {
-                Ok(Some((value, length))) => {
-                    self.consumed += length;
-                    return Ok(value);
-                }
-                Ok(None) => (),
-                Err(_) => {
-                    return Err(io::Error::other("its reply is not RESP: is it another service, or does it need TLS?"));
-                }
+            match self.input.take_reply().map_err(|_| io::Error::other(NOT_RESP))? {
+                Some(value) => return Ok(value),
+                None => self.read()?,
             }
-            self.read()?;
         }
     }
 
@@ -276,10 +265,9 @@ impl Link {
     }
 
     fn read(&mut self) -> io::Result<()> {
-        self.input.drain(..std::mem::take(&mut self.consumed));
         let mut block = [0; READ_BYTES];
         let count = self.transfer(|link| link.stream.read(&mut block))?;
-        self.input.extend_from_slice(&block[..count]);
+        self.input.buffer().extend_from_slice(&block[..count]);
         if count == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
     }
 }

@@ -121,9 +121,11 @@ const ROWS: &[Row] = &[
         pure: true,
     },
     Row { name: "acl", uses: &["commands", "keyspace", "resp"], tests_use: &[], libraries: &["sha2"], pure: true },
+    Row { name: "resp_client", uses: &["resp"], tests_use: &[], libraries: &["tokio"], pure: false },
+    Row { name: "psync", uses: &["resp_client"], tests_use: &[], libraries: &[], pure: false },
     Row {
         name: "import",
-        uses: &["hostport", "acl", "commands", "keyspace", "rdb", "resp", "search", "slot"],
+        uses: &["psync", "resp_client", "hostport", "acl", "commands", "keyspace", "rdb", "resp", "search", "slot"],
         tests_use: &[],
         libraries: &[],
         pure: false,
@@ -241,7 +243,7 @@ const ROWS: &[Row] = &[
     Row { name: "admin_api", uses: &[], tests_use: &[], libraries: &["prost", "serde"], pure: false },
     Row {
         name: "admin",
-        uses: &["hostport", "admin_api", "pki", "resp"],
+        uses: &["resp_client", "hostport", "admin_api", "pki", "resp"],
         tests_use: &[],
         libraries: &[
             "tonic",
@@ -280,6 +282,8 @@ const ROWS: &[Row] = &[
     Row {
         name: "frontend",
         uses: &[
+            "psync",
+            "resp_client",
             "hostport",
             "admin_api",
             "slot",
@@ -304,7 +308,7 @@ const ROWS: &[Row] = &[
     },
     Row {
         name: "sentinel",
-        uses: &["hostport", "resp", "keyspace", "adapters", "raft", "platform", "config"],
+        uses: &["resp_client", "hostport", "resp", "keyspace", "adapters", "raft", "platform", "config"],
         tests_use: &[],
         libraries: &["tokio", "tracing", "parking_lot"],
         pure: false,

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use commands::MigrateArgs;
 use platform::{Connect, DynStream};
-use resp::Value;
+use resp_client::{Client, Error, Limits};
 use shard::Precondition;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{DumpedKey, Refusal};
 
@@ -27,11 +26,7 @@ pub(super) struct TargetClient<'a> {
 }
 
 /// An open connection to the target.
-struct Target {
-    stream: DynStream,
-    input: Vec<u8>,
-    timeout: Duration,
-}
+struct Target(Client<DynStream>);
 
 impl<'a> TargetClient<'a> {
     pub(super) fn new(connect: Connect, migration: &'a MigrateArgs) -> Self {
@@ -140,7 +135,9 @@ impl Target {
             Ok(Err(why)) if why.kind() == io::ErrorKind::ConnectionRefused => return Err(LOST_WRITING.to_owned()),
             Ok(Err(_)) | Err(_) => return Err("IOERR error or timeout connecting to the client".to_owned()),
         };
-        let mut target = Self { stream, input: Vec::new(), timeout };
+        let limits =
+            Limits { read_timeout: Some(timeout), write_timeout: Some(timeout), reply_bytes_max: ANSWER_BYTES_MAX };
+        let mut target = Self(Client::new(stream, limits));
         let mut greeting = Vec::new();
         if !migration.credentials.is_empty() {
             greeting.push([&[b"AUTH".to_vec()], &migration.credentials[..]].concat());
@@ -158,26 +155,15 @@ impl Target {
     }
 
     async fn send(&mut self, bytes: &[u8]) -> Result<(), Refusal> {
-        let sent = tokio::time::timeout(self.timeout, self.stream.write_all(bytes)).await;
-        let sent = sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        sent.map_err(|_| LOST_WRITING.to_owned())
+        self.0.write(bytes).await.map_err(|_| LOST_WRITING.to_owned())
     }
 
     /// Reads the target's next reply. Returns `Some` with the error text if it is an error reply.
     async fn answer(&mut self) -> Result<Option<Refusal>, Refusal> {
-        let lost = || LOST_READING.to_owned();
-        loop {
-            if let Some((value, length)) = resp::parse_reply(&self.input).map_err(|_| lost())? {
-                self.input.drain(..length);
-                let Value::Error(line) = value else { return Ok(None) };
-                let line = String::from_utf8_lossy(&line).into_owned();
-                return Ok(Some(format!("ERR Target instance replied with error: {line}")));
-            }
-            let reading = self.stream.read_buf(&mut self.input);
-            let read = tokio::time::timeout(self.timeout, reading).await.unwrap_or(Ok(0));
-            if read.unwrap_or(0) == 0 || self.input.len() > ANSWER_BYTES_MAX {
-                return Err(lost());
-            }
+        match self.0.reply().await {
+            Ok(_) => Ok(None),
+            Err(Error::Refused(line)) => Ok(Some(format!("ERR Target instance replied with error: {line}"))),
+            Err(_) => Err(LOST_READING.to_owned()),
         }
     }
 }
