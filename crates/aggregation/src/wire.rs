@@ -1,31 +1,20 @@
 //! The primitives with which a shard encodes its part. Each `take_` function returns `None` for damaged input.
 //!
 //! ```text
-//! count    7 bits per byte, lowest first; the high bit is set if a byte follows
+//! count    a varint
 //! double   8 bytes, little-endian
 //! bytes    count, then the bytes
 //! ```
 
 use module_api::Outcome;
+use numbers::varint;
 
-pub(crate) fn put_count(out: &mut Vec<u8>, mut count: usize) {
-    while count >= 0x80 {
-        out.push(count as u8 | 0x80);
-        count >>= 7;
-    }
-    out.push(count as u8);
+pub(crate) fn put_count(out: &mut Vec<u8>, count: usize) {
+    varint::encode(count as u64, |byte| out.push(byte));
 }
 
 pub(crate) fn take_count(input: &mut &[u8]) -> Option<usize> {
-    let mut count = 0;
-    for shift in (0..usize::BITS).step_by(7) {
-        let byte = *input.split_off_first()?;
-        count |= usize::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(count);
-        }
-    }
-    None
+    varint::take(input)?.try_into().ok()
 }
 
 pub(crate) fn put_double(out: &mut Vec<u8>, number: f64) {

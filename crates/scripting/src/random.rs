@@ -3,6 +3,8 @@
 //! Redis uses the generator of `lrand48` on every platform. It has 48 bits of state, and each number is made from the
 //! upper 31.
 
+use numbers::splitmix::mix;
+
 /// A sequence of random numbers. The same seed gives the same sequence.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Random(u64);
@@ -35,14 +37,6 @@ impl Random {
 /// script execution.
 pub(crate) const fn address(seed: u64, serial: u32) -> u64 {
     (0x4000_0000_0000 | (mix(!seed) >> 23 << 4)) + serial as u64 * 64
-}
-
-/// One step of the generator SplitMix64: each bit of the seed changes about half of the bits of the result.
-const fn mix(seed: u64) -> u64 {
-    let bits = seed.wrapping_add(0x9E37_79B9_7F4A_7C15);
-    let bits = (bits ^ (bits >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-    bits ^ (bits >> 31)
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
 //! Derives all random numbers of a simulation run from one seed. Each component (a host, a client, the network) has its
 //! own sequence.
 
+use numbers::splitmix::mix;
+
 /// The seed of a simulation run, or of one of its components.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Seed(u64);
@@ -20,12 +22,4 @@ impl Seed {
     pub(crate) fn part(self, purpose: &str, number: usize) -> Self {
         Self(self.of(purpose, number as u64))
     }
-}
-
-/// The last step of splitmix64, which turns similar numbers into unrelated ones.
-fn mix(number: u64) -> u64 {
-    let z = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }

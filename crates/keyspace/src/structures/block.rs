@@ -6,13 +6,13 @@
 //! ```text
 //! block:   [ element ][ element ] ...
 //! element: [ length | bytes ]
-//! length:  7 bits per byte, the lowest first; the high bit says that another byte follows        0..127 take one byte
+//! length:  a varint; 0..127 take one byte
 //! ```
 
 use std::ops::Range;
 
-const LOW_BITS: usize = 0x7f;
-const MORE: u8 = 0x80;
+use numbers::varint;
+
 /// The allocator rounds sizes up to multiples of this.
 const GRAIN_BYTES: usize = 16;
 /// Above this size the allocator has four size classes for each doubling.
@@ -23,38 +23,23 @@ const EXACT_BYTES_MAX: usize = 1024;
 
 /// How many bytes the varint of this length takes.
 pub(crate) fn length_bytes(length: usize) -> usize {
-    let bits = usize::BITS - (length | 1).leading_zeros();
-    bits.div_ceil(7) as usize
+    varint::len(length as u64)
 }
 
 /// Writes a length as a varint at the start of `out`. Returns the number of bytes written.
-pub(crate) fn write_length(out: &mut [u8], mut length: usize) -> usize {
+pub(crate) fn write_length(out: &mut [u8], length: usize) -> usize {
     let mut at = 0;
-    while length > LOW_BITS {
-        out[at] = low_bits(length) | MORE;
-        length >>= 7;
+    varint::encode(length as u64, |byte| {
+        out[at] = byte;
         at += 1;
-    }
-    out[at] = low_bits(length);
-    at + 1
+    });
+    at
 }
 
-/// The lowest seven bits.
-fn low_bits(length: usize) -> u8 {
-    u8::try_from(length & LOW_BITS).expect("seven bits fit into a byte")
-}
-
-/// Reads a varint length. Returns the length, and the number of bytes read.
+/// Reads a varint length. Returns the length, and the number of bytes read. Both are 0 without bytes.
+#[expect(clippy::cast_possible_truncation, reason = "the length was a usize")]
 pub(crate) fn read_length<'a>(bytes: impl Iterator<Item = &'a u8>) -> (usize, usize) {
-    let (mut length, mut taken) = (0, 0);
-    for &byte in bytes {
-        length |= (usize::from(byte) & LOW_BITS) << (7 * taken);
-        taken += 1;
-        if byte & MORE == 0 {
-            break;
-        }
-    }
-    (length, taken)
+    varint::decode(bytes).map_or((0, 0), |(length, taken)| (length as usize, taken))
 }
 
 /// How many bytes an element takes in a block, including its length prefix.

@@ -17,6 +17,7 @@ use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use numbers::splitmix::mix;
 use openraft::AsyncRuntime;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -121,14 +122,6 @@ impl TickSchedule {
 fn scale(duration: Duration, numerator: u128, denominator: u128) -> Duration {
     let nanos = (duration.as_nanos() * numerator).div_ceil(denominator);
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
-}
-
-/// The last step of splitmix64, which turns similar seeds into unrelated numbers.
-fn mix(seed: u64) -> u64 {
-    let z = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }
 
 /// Runs a future with `local` as the state of its task.

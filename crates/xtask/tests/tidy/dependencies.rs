@@ -44,12 +44,13 @@ impl Row {
 /// From the bottom up, as in crates/README.md. The root package is `cairn`, whose sources are in crates/server.
 const ROWS: &[Row] = &[
     Row { name: "base2histogram", uses: &[], tests_use: &[], libraries: &[], pure: true },
+    Row { name: "numbers", uses: &[], tests_use: &[], libraries: &[], pure: true },
     Row { name: "hostport", uses: &[], tests_use: &[], libraries: &[], pure: true },
     Row { name: "slot", uses: &[], tests_use: &[], libraries: &["crc16"], pure: true },
     Row { name: "resp", uses: &[], tests_use: &[], libraries: &[], pure: true },
     Row {
         name: "keyspace",
-        uses: &["slot"],
+        uses: &["numbers", "slot"],
         tests_use: &[],
         libraries: &["triomphe", "hashbrown", "siphasher", "libm", "twox-hash"],
         pure: true,
@@ -72,7 +73,7 @@ const ROWS: &[Row] = &[
     Row { name: "timeseries", uses: &["keyspace", "module_api", "resp"], tests_use: &[], libraries: &[], pure: true },
     Row {
         name: "array",
-        uses: &["keyspace", "module_api", "resp"],
+        uses: &["numbers", "keyspace", "module_api", "resp"],
         tests_use: &[],
         libraries: &["regex", "memchr"],
         pure: true,
@@ -80,7 +81,7 @@ const ROWS: &[Row] = &[
     Row { name: "hnsw", uses: &["keyspace"], tests_use: &[], libraries: &[], pure: true },
     Row {
         name: "aggregation",
-        uses: &["keyspace", "module_api", "resp"],
+        uses: &["numbers", "keyspace", "module_api", "resp"],
         tests_use: &[],
         libraries: &["libm", "chrono"],
         pure: true,
@@ -130,7 +131,13 @@ const ROWS: &[Row] = &[
         libraries: &[],
         pure: false,
     },
-    Row { name: "scripting", uses: &["resp"], tests_use: &[], libraries: &["mlua", "corosensei", "sha1"], pure: false },
+    Row {
+        name: "scripting",
+        uses: &["numbers", "resp"],
+        tests_use: &[],
+        libraries: &["mlua", "corosensei", "sha1"],
+        pure: false,
+    },
     Row {
         name: "wasm_modules",
         uses: &["commands", "keyspace", "resp"],
@@ -174,7 +181,7 @@ const ROWS: &[Row] = &[
     },
     Row {
         name: "raft",
-        uses: &[],
+        uses: &["numbers"],
         tests_use: &[],
         libraries: &["openraft", "futures-util", "rand", "tokio", "bytes", "tracing", "parking_lot"],
         pure: false,
@@ -322,7 +329,7 @@ const ROWS: &[Row] = &[
     },
     Row {
         name: "sim",
-        uses: &["commands", "node", "raft", "resp", "slot"],
+        uses: &["numbers", "commands", "node", "raft", "resp", "slot"],
         tests_use: &[],
         libraries: &["clap", "rand", "wat", "tokio", "bytes", "tracing", "parking_lot"],
         pure: false,
