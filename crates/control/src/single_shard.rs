@@ -12,4 +12,5 @@ pub(crate) mod join;
 pub(crate) mod second_master;
 pub(crate) mod state;
 pub(crate) mod superseded;
+mod voter_choice;
 pub(crate) mod voter_set;

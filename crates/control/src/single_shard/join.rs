@@ -24,7 +24,8 @@ use crate::not_done::NotDone;
 use crate::peer::addresses::{PeerTransport, any_node_at};
 use crate::peer::messages::{Answer, Identity, Request};
 use crate::peer::request::ask;
-use crate::single_shard::voter_set::{inspect_members, is_hidden, needs_vote_only_member, vote_only_address};
+use crate::single_shard::voter_choice::needs_vote_only_member;
+use crate::single_shard::voter_set::{inspect_members, is_hidden, vote_only_address};
 
 /// The pause between two rounds of requests.
 const ASK_EVERY: Duration = Duration::from_millis(200);

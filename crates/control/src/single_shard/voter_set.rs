@@ -1,15 +1,5 @@
-//! Chooses the voter set of a shard whose servers found each other without `initial-members`, or have changed since
-//! (see join.rs). This code runs on the shard's leader.
-//!
-//! | the shard has | voters | consequence |
-//! | --- | --- | --- |
-//! | one server | 1 | that server decides alone |
-//! | two servers | 1 | only the voter is essential; with two voters, losing either server would stop the shard |
-//! | two servers and a vote-only member | 3 | any one member can be lost |
-//! | three servers | 3 | any one server can be lost |
-//!
-//! A lost server stays a voter unless a live member can replace it. A vote-only member votes only if the number of
-//! servers is even. A shard grows to at most [`VOTERS_MAX`] voters; further servers are learners.
+//! Maintains the voter set of a shard whose servers found each other without `initial-members`, or have changed since
+//! (see join.rs). This code runs on the shard's leader, and `voter_choice.rs` has the rule.
 //!
 //! A learner is promoted in three steps: it becomes an extra voter ([`grant_vote`]), the leader transfers its
 //! leadership, and the new leader makes the number of voters odd again. So with two servers, the single vote moves with
@@ -28,9 +18,8 @@ use crate::failover::state::HEARD_WITHIN_MS;
 use crate::identity::single_process;
 use crate::not_done::NotDone;
 use crate::single_shard::state::VoterSet;
+use crate::single_shard::voter_choice::{MemberState, voters};
 
-/// The maximum number of voters in a shard.
-const VOTERS_MAX: usize = 5;
 /// The pause between two checks.
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// The pause between two checks on a leader whose group has an even number of voters.
@@ -59,59 +48,6 @@ pub(crate) fn is_hidden(member: &Member) -> bool {
 /// The placeholder client address of a vote-only node.
 pub(crate) fn vote_only_address(peer_address: &str) -> String {
     format!("{VOTE_ONLY_PREFIX}{peer_address}")
-}
-
-/// The state of a member or an applicant, as far as it matters for choosing the voters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct MemberState {
-    /// Whether the member has been silent for long enough to be replaced. The field order matters: the derived `Ord`
-    /// ranks the candidates for the voter set.
-    pub(crate) is_lost: bool,
-    /// Whether this server does not answer while a Sentinel is a voter. A new server then replaces this server as a
-    /// voter, instead of the Sentinel.
-    pub(crate) is_silent: bool,
-    pub(crate) is_vote_only: bool,
-    /// The member is not the leader.
-    pub(crate) is_follower: bool,
-    /// The member's priority is 0.
-    pub(crate) is_never_promoted: bool,
-    /// The member is not a voter.
-    pub(crate) is_learner: bool,
-    pub(crate) replica: ReplicaId,
-}
-
-impl MemberState {
-    /// Creates the state of an applicant: a server that has asked to join and is not a member yet.
-    const fn applicant(replica: ReplicaId, is_vote_only: bool) -> Self {
-        Self {
-            is_lost: false,
-            is_silent: false,
-            is_vote_only,
-            is_follower: true,
-            is_never_promoted: false,
-            is_learner: true,
-            replica,
-        }
-    }
-}
-
-/// Chooses the replicas that should be voters. Their number is odd.
-pub(crate) fn voters(seen: &[MemberState]) -> BTreeSet<ReplicaId> {
-    // Ignore learners that are lost.
-    let mut order: Vec<MemberState> = seen.iter().filter(|one| !one.is_lost || !one.is_learner).copied().collect();
-    order.sort_unstable();
-    let servers = order.iter().filter(|one| !one.is_vote_only).count();
-    // `initial-members` may have listed more.
-    let present = order.iter().filter(|one| !one.is_learner).count();
-    let voter_count = match servers.min(VOTERS_MAX.max(present.saturating_sub(1) | 1)) {
-        count if !count.is_multiple_of(2) => count,
-        count if servers < order.len() => count + 1,
-        count => count.saturating_sub(1),
-    };
-    let mut has_vote_only_member = false;
-    // Keep at most one vote-only member.
-    order.retain(|one| !one.is_vote_only || !std::mem::replace(&mut has_vote_only_member, true));
-    order.into_iter().take(voter_count).map(|one| one.replica).collect()
 }
 
 /// On the leader: collects the state of all members and applicants, as input for [`voters`].
@@ -166,14 +102,6 @@ pub(crate) fn inspect_members(node: &ControlPlane, group: &Group) -> Vec<(Member
         }
     }
     seen
-}
-
-/// Whether a new vote-only member would get a vote.
-pub(crate) fn needs_vote_only_member(seen: &[(Member, MemberState)]) -> bool {
-    let mut all: Vec<MemberState> = seen.iter().map(|(_, of)| *of).collect();
-    let vote_only_member = MemberState::applicant(ReplicaId(u64::MAX), true);
-    all.push(vote_only_member);
-    voters(&all).contains(&vote_only_member.replica)
 }
 
 /// Maintains the voter set as long as the node runs. While the node leads, this changes the members step by step. A
@@ -372,6 +300,3 @@ async fn report(what: &str, step: impl Future<Output = Result<(), raft::GroupErr
         Err(_) => tracing::info!("{what} takes long"),
     }
 }
-
-#[cfg(test)]
-mod tests;
