@@ -3,6 +3,7 @@
 
 mod known;
 mod rescue;
+mod unfinished;
 mod writing;
 
 use std::path::{Path, PathBuf};

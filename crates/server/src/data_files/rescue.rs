@@ -2,10 +2,10 @@
 //!
 //! `mv` to another disk copies the files and then deletes them. The writes in between are only in memory.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs::File;
+use std::io;
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::bail;
@@ -13,6 +13,7 @@ use node::{NewFile, Node};
 use raft::Clock as _;
 use storage::Store;
 
+use super::unfinished::UnfinishedFile;
 use crate::process::clock::SystemClock;
 
 /// Writes an RDB file into `dir`, or else into the folder above, or else into the working directory. Does nothing if
@@ -24,7 +25,7 @@ pub(crate) async fn maybe_rescue(node: &Node, store: Option<&Store>, dir: &str) 
     let folders = Path::new(dir).ancestors().take(2).map(Path::to_path_buf).chain(std::env::current_dir());
     for folder in folders.filter(|folder| folder.is_dir()) {
         let path = folder.join(&name).display().to_string();
-        match node.close_and_save(path.clone(), Arc::new(RescueFile::create)).await {
+        match node.close_and_save(path.clone(), Arc::new(create)).await {
             Ok(()) => {
                 tracing::error!(
                     "{lost} was moved, replaced or deleted, and a copy of it may lack the last writes. All keys are \
@@ -38,41 +39,8 @@ pub(crate) async fn maybe_rescue(node: &Node, store: Option<&Store>, dir: &str) 
     bail!("{lost} was moved, replaced or deleted, and the keys could not be saved: a copy may LACK the last writes")
 }
 
-/// A file that has a temporary name until it is complete.
-struct RescueFile {
-    file: File,
-    unfinished: PathBuf,
-}
-
-impl RescueFile {
-    fn create(path: &str) -> io::Result<Box<dyn NewFile>> {
-        let unfinished = Path::new(path).with_added_extension("tmp");
-        let file = File::options().write(true).create_new(true).mode(0o600).open(&unfinished)?;
-        Ok(Box::new(Self { file, unfinished }))
-    }
-}
-
-impl Write for RescueFile {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.file.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
-    }
-}
-
-impl NewFile for RescueFile {
-    fn keep(self: Box<Self>, _free_bytes_min: u64) -> io::Result<()> {
-        self.file.sync_all()?;
-        fs::rename(&self.unfinished, self.unfinished.with_extension(""))?;
-        File::open(self.unfinished.parent().expect("the file lies in a folder"))?.sync_all()
-    }
-}
-
-impl Drop for RescueFile {
-    fn drop(&mut self) {
-        // This fails for a file that was kept.
-        drop(fs::remove_file(&self.unfinished));
-    }
+fn create(path: &str) -> io::Result<Box<dyn NewFile>> {
+    let temporary = Path::new(path).with_added_extension("tmp");
+    let file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
+    Ok(Box::new(UnfinishedFile { file, temporary, path: path.into() }))
 }

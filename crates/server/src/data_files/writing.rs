@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use node::config::Settings;
@@ -10,6 +10,7 @@ use node::{CreateFile, NewFile};
 use storage::Store;
 
 use super::known::KnownFiles;
+use super::unfinished::UnfinishedFile;
 
 /// How often the free space on the disk is checked while a file is written.
 const CHECK_EVERY_BYTES: u64 = 8 << 20;
@@ -26,46 +27,40 @@ pub(crate) fn creator(settings: &Settings, store: &Store) -> Arc<CreateFile> {
         if storage::is_reserved_name(name) {
             return Err(io::Error::other("the server has a file of its own with that name: choose another dbfilename"));
         }
-        let unfinished = directory.join(format!("temp-{}.rdb", std::process::id()));
-        let file = File::create(&unfinished)?;
+        let temporary = directory.join(format!("temp-{}.rdb", std::process::id()));
+        let file = File::create(&temporary)?;
         let path = directory.join(name);
         // Another user may collect the file, so it keeps the permissions of the one that it replaces.
         let _kept = path.metadata().and_then(|former| file.set_permissions(former.permissions()));
         Ok(Box::new(TempFile {
-            file,
-            unfinished,
-            path,
+            new: UnfinishedFile { file, temporary, path },
             store: store.clone(),
             known: known.clone(),
             found_at_start,
             written_bytes: 0,
             synced_bytes: 0,
-            is_renamed: false,
         }))
     })
 }
 
 /// An RDB file that is being written under a temporary name.
 struct TempFile {
-    file: File,
-    unfinished: PathBuf,
-    path: PathBuf,
+    new: UnfinishedFile,
     store: Store,
     known: KnownFiles,
     /// The fingerprint of the RDB file that was there at the start.
     found_at_start: Option<u64>,
     written_bytes: u64,
     synced_bytes: u64,
-    is_renamed: bool,
 }
 
 impl TempFile {
     /// The new path for the present file, if that was there at the start, and this server has neither loaded nor written
     /// it. As in Redis, a file that appears while the server runs is replaced.
     fn path_for_unknown(&self) -> Option<PathBuf> {
-        let fingerprint = import::fingerprint(std::slice::from_ref(&self.path)).ok()?;
-        let is_unknown = self.found_at_start == Some(fingerprint) && !self.known.contains(&self.path, fingerprint);
-        is_unknown.then(|| self.path.with_added_extension(format!("kept-{fingerprint:016x}")))
+        let fingerprint = import::fingerprint(std::slice::from_ref(&self.new.path)).ok()?;
+        let is_unknown = self.found_at_start == Some(fingerprint) && !self.known.contains(&self.new.path, fingerprint);
+        is_unknown.then(|| self.new.path.with_added_extension(format!("kept-{fingerprint:016x}")))
     }
 }
 
@@ -78,51 +73,40 @@ impl Write for TempFile {
         {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "it does not fit on the disk beside the log"));
         }
-        let count = self.file.write(bytes)?;
+        let count = self.new.file.write(bytes)?;
         self.written_bytes += count as u64;
         if self.written_bytes - self.synced_bytes >= SYNC_EVERY_BYTES {
-            self.file.sync_data()?;
+            self.new.file.sync_data()?;
             self.synced_bytes = self.written_bytes;
         }
         Ok(count)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
+        self.new.file.flush()
     }
 }
 
 impl NewFile for TempFile {
     fn keep(mut self: Box<Self>, free_bytes_min: u64) -> io::Result<()> {
-        self.file.sync_all()?;
+        self.new.file.sync_all()?;
         let aside = self.path_for_unknown();
-        let replaced = fs::metadata(&self.path).ok().filter(|_| aside.is_none());
+        let replaced = fs::metadata(&self.new.path).ok().filter(|_| aside.is_none());
         let replaced_bytes = replaced.map_or(0, |replaced| replaced.len());
         if self.store.current_free_space()?.free_bytes + replaced_bytes < free_bytes_min {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "it would leave no space for the next snapshot"));
         }
         if let Some(aside) = aside {
-            fs::rename(&self.path, &aside)?;
+            fs::rename(&self.new.path, &aside)?;
             tracing::warn!(
                 "{} may have data that this server lacks, so it is kept as {}",
-                self.path.display(),
+                self.new.path.display(),
                 aside.display()
             );
         }
-        let fingerprint = import::fingerprint(std::slice::from_ref(&self.unfinished));
-        fs::rename(&self.unfinished, &self.path)?;
-        self.is_renamed = true;
-        fingerprint.into_iter().for_each(|fingerprint| self.known.insert(&self.path, fingerprint));
-        // Sync the directory, so that the new name survives a power cut.
-        File::open(self.path.parent().unwrap_or_else(|| Path::new(".")))?.sync_all()
-    }
-}
-
-impl Drop for TempFile {
-    fn drop(&mut self) {
-        if !self.is_renamed {
-            // Ignore the error: the cause of the failure is already reported.
-            let _ = fs::remove_file(&self.unfinished);
-        }
+        let fingerprint = import::fingerprint(std::slice::from_ref(&self.new.temporary));
+        self.new.rename()?;
+        fingerprint.into_iter().for_each(|fingerprint| self.known.insert(&self.new.path, fingerprint));
+        Ok(())
     }
 }
