@@ -161,3 +161,31 @@ fn the_first_node_of_a_cluster_stops_when_the_others_reach_it() {
     assert_stops(&mut nodes.list[0]);
     await_value(nodes.list[master].port, "late");
 }
+
+#[test]
+fn the_replica_in_a_cluster_of_two_reports_the_writes_that_its_master_has_lost() {
+    let mut nodes = Nodes::launch(2);
+    nodes.await_answers();
+    let id = nodes.id(0);
+    let [master, replica] = &mut nodes.list[..] else { panic!("two nodes") };
+    await_reply(master.port, "CLUSTER ADDSLOTSRANGE 0 16383", "OK");
+    await_reply(replica.port, &format!("CLUSTER MEET 127.0.0.1 {}", master.port), "OK");
+    await_reply(replica.port, &format!("CLUSTER REPLICATE {id}"), "OK");
+    let mut key_count = 0;
+    let mut add_key = |master: &Server| {
+        key_count += 1;
+        await_reply(master.port, &format!("SET {key_count} 1"), "OK");
+        wait_for("its copy", || ask(replica.port, "DBSIZE").filter(|count| *count == Value::Integer(key_count)));
+    };
+    add_key(master);
+    copy(master);
+    // The replica stores the commit index with the next entry.
+    (0..3).for_each(|_| add_key(master));
+    wait_for("the next second", || (master.info("uptime_in_seconds").parse::<u64>().ok()? > 1).then_some(()));
+    replica.kill();
+    restore_volume(master);
+    master.restart();
+    (0..20).for_each(|_| _ = await_increment(master.port));
+    replica.relaunch();
+    wait_for("the report", || replica.process().output().contains("the master has LOST writes").then_some(()));
+}

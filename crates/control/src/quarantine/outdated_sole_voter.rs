@@ -32,6 +32,9 @@ const LISTEN_EVERY: Duration = Duration::from_millis(50);
 const TERMS_BEGIN_MS: u64 = 1_767_225_600_000;
 /// The term grows by one in this time, which is faster than elections can raise it.
 const TERM_MS: u64 = 100;
+/// In a cluster the term grows by one a second, and stays well within its generation whatever the clock says.
+const CLUSTER_TERM_MS: u64 = 1000;
+const CLUSTER_TERM_MAX: u64 = topology::first_term(1) / 10 * 9;
 
 /// Returns once the group may be opened, which is never if the directory is outdated. The result is the lowest term that
 /// the replica may use.
@@ -79,6 +82,26 @@ pub(crate) async fn check_at_start(
 /// would take different entries of the same term for equal.
 const fn first_term(now_ms: u64) -> u64 {
     now_ms.saturating_sub(TERMS_BEGIN_MS) / TERM_MS
+}
+
+/// In a cluster: gives a sole voter with learners a term from the clock, for the same reason as [`first_term`]. Call it
+/// before the group is opened.
+///
+/// # Errors
+/// If the log cannot be written.
+pub(crate) async fn maybe_skip_terms(node: &ControlPlane, store: &DynLogStore, identity: &Identity) -> io::Result<()> {
+    let Identity { group, replica, .. } = *identity;
+    if node.quarantine.acknowledged.voters(group).len() > 1 {
+        return Ok(());
+    }
+    // Ignore a damaged log here: opening the group reports the damage.
+    let Ok(members) = StoredMembers::read(store, group).await else { return Ok(()) };
+    if members.members().count() == 1 || !members.voters().map(|voter| voter.replica).eq([replica]) {
+        return Ok(());
+    }
+    let generation = topology::generation_of(store.load(group)?.term().unwrap_or(0));
+    let by_clock = (node.clock.wall_ms().saturating_sub(TERMS_BEGIN_MS) / CLUSTER_TERM_MS).min(CLUSTER_TERM_MAX);
+    raft::skip_to_term(store, group, replica, topology::first_term(generation) + by_clock).await
 }
 
 /// For a replica that is not open: stops a member that leads on an outdated directory. The member may exit without an

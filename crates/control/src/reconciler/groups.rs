@@ -19,7 +19,7 @@ use crate::cluster::Meta;
 use crate::failover::promotion;
 use crate::peer::messages::Identity;
 use crate::propagation::feed;
-use crate::quarantine::witness;
+use crate::quarantine::{outdated_sole_voter, witness};
 
 /// Opens a replica of the metadata group and installs it as the node's current one. For `catch_up_to`, see
 /// [`raft::GroupConfig`].
@@ -136,6 +136,9 @@ async fn open_group<M: StateMachine>(
     let me = member_at(identity.replica, node.id(), &node.endpoint());
     let config = GroupConfig { catch_up_to, ..node.group_config(identity.group, me) };
     let is_started = reconciler.log_store.load(identity.group)?.last.is_some();
+    if is_started {
+        outdated_sole_voter::maybe_skip_terms(node, &reconciler.log_store, identity).await?;
+    }
     let transport = reconciler.transport.for_group(&node.process.lease);
     let group = Group::open(config, reconciler.log_store.clone(), transport, node.clock.clone(), machine).await?;
     if !is_started && !identity.initial_voters.is_empty() {
