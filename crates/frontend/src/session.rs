@@ -64,7 +64,7 @@ use context::CommandContext;
 pub(crate) use exchange::Exchange;
 use limits::WriteLimits;
 pub(crate) use limits::memory::REQUEST_BYTES_UNCHECKED;
-pub(crate) use limits::shard::is_busy_for_long;
+pub(crate) use limits::shard::{is_behind_script, is_busy_for_long};
 pub(crate) use next::{Deferred, Next};
 use proxy::ProxyState;
 pub(crate) use read_access::{Barrier, ReadAccess};

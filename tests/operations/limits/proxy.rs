@@ -166,6 +166,27 @@ fn a_transaction_that_meets_only_conflicts() {
 }
 
 #[test]
+fn an_endless_script_locks_no_keys_of_other_shards() {
+    let cluster = capped_cluster(6 * GIB);
+    let [mut stuck, mut client] = [(); 2].map(|()| Client::connect(cluster.proxy_port(0)));
+    assert_eq!(client.run("MSET a 1 b 1"), Value::ok());
+    let endless = b"redis.call('set', KEYS[1], 2) while true do end";
+    stuck.send(&wire::encode(&[b"EVAL", endless, b"1", b"a"])).expect("the server reads");
+    // First the stuck shard would decide the transaction, and then it would only take part.
+    let mut write_after_keys = |key: &[u8]| {
+        client.call(&[b"EVAL", b"redis.call('keys', '*') return redis.call('set', ARGV[1], 1)", b"0", key])
+    };
+    wait_for("the refusal", || write_after_keys(b"a").is_error("BUSY").then_some(()));
+    assert!(write_after_keys(b"b").is_error("BUSY"));
+    assert!(client.run("MSET a 333 b 3").is_error("BUSY"));
+    assert_eq!(client.run("INCR b"), Value::Integer(2));
+    assert_eq!(client.run("MGET a b").elements(), [Value::bulk("1"), Value::bulk("2")]);
+    assert_eq!(client.run("SCRIPT KILL"), Value::ok());
+    assert!(stuck.reply().expect("a reply").is_error("ERR Script killed"));
+    assert_eq!(client.run("MSET a 4 b 4"), Value::ok());
+}
+
+#[test]
 fn a_small_command_with_a_huge_result_ends_no_proxy() {
     let mut cluster = capped_cluster(GIB);
     let client = &mut Client::connect(cluster.proxy_port(0));

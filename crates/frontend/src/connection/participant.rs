@@ -17,12 +17,13 @@ use shard::{
     WaiterClaim, Workspace,
 };
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Connection, SHARD_TIMEOUT};
+use crate::error_reply::BUSY;
 use crate::replication::good_replicas::GoodReplicas;
 use crate::service::Service;
-use crate::session::too_few_replicas;
+use crate::session::{is_behind_script, is_busy_for_long, too_few_replicas};
 use runner::Runner;
 
 /// A reservation that is not granted within this time is answered, so that the coordinator shows that it still lives.
@@ -31,6 +32,9 @@ const RESERVE_FOR: Duration = Duration::from_millis(400);
 const TIME_BEHIND_MAX_MS: u64 = 25;
 /// How long a woken client stays first in its line, unless its transaction ends sooner.
 const FIRST_IN_LINE_FOR: Duration = Duration::from_millis(250);
+/// How long a transaction with locks on other shards waits for a script, whatever `busy-reply-threshold` says.
+const SCRIPT_WAIT_MAX: Duration = Duration::from_secs(5);
+const SCRIPT_POLL_EVERY: Duration = Duration::from_millis(5);
 /// A workspace may grow by this much without any headroom, so that scripts with `allow-oom` can run.
 const GROWTH_BYTES_MIN: u64 = 1 << 20;
 
@@ -72,7 +76,7 @@ impl Connection {
         let (node, replica) = (Arc::clone(&self.io.node), Arc::clone(&self.session.replica));
         let outcome = match step {
             Step::Reserve(attempt, keys) => self.reserve(attempt, keys, &replica.shard).await,
-            Step::Run(attempt, run) => self.run_in_workspace(attempt, *run, &replica.shard).await,
+            Step::Run(attempt, run) => self.run_in_workspace(attempt, *run, &replica).await,
             Step::Validate { attempt, is_last } => self.validate(attempt, is_last, &replica).await,
             Step::Prepare { attempt, id, checks_memory } => {
                 let step = |part| LogStep::Prepare { id, timeout_ms: attempt.lease_ms, part };
@@ -145,8 +149,8 @@ impl Connection {
         Ok(())
     }
 
-    async fn run_in_workspace(&mut self, attempt: AttemptId, run: RunStep, shard: &Arc<Shard>) -> Outcome {
-        let node = Arc::clone(&self.io.node);
+    async fn run_in_workspace(&mut self, attempt: AttemptId, run: RunStep, replica: &Replica) -> Outcome {
+        let (node, shard) = (Arc::clone(&self.io.node), &replica.shard);
         let control = &node.control;
         let touches = !self.session.context.is_no_touch();
         let known = self.participation(attempt);
@@ -173,6 +177,10 @@ impl Connection {
         let Runner { workspace, replies, claim, .. } =
             Runner::new(&node, shard, workspace, run.operations).run(&node).await?;
         let (time_ms, needs_entry) = (workspace.time_ms(), workspace.needs_entry());
+        // Wait now, while the transaction has no locks on other shards.
+        if needs_entry && is_behind_script(&node, replica) {
+            await_script_end(&node, replica).await?;
+        }
         let state =
             RunReply { time_ms, needs_entry, write_bytes: workspace.write_bytes(), slot_count: workspace.slot_count() };
         known.workspace = Some(workspace);
@@ -213,16 +221,19 @@ impl Connection {
         let grown_bytes = workspace.grown_bytes();
         let (bytes, part, shard) = (workspace.write_bytes(), workspace.into_part(), &replica.shard);
         let _memory = admit(&node, &replica, &part, bytes, grown_bytes, checks_memory).await?;
+        // Reserve the keys until apply has locked them, so that no command is sealed behind the step.
+        let (lease, keys) = (Duration::from_millis(attempt.lease_ms), part.keys());
+        let has_all_keys = keys == KeySet::All;
+        let _reserved =
+            shard.transactions.lock_queue.try_reserve(keys, lease, reservation.as_ref()).ok_or(Failure::Conflict)?;
+        // A staged step cannot be withdrawn. Behind an endless script, it would keep the keys of other shards locked.
+        if has_all_keys {
+            shard.drain_writes().await;
+        }
+        timeout(SCRIPT_WAIT_MAX, await_script_end(&node, &replica)).await.unwrap_or(Err(Failure::Error(BUSY)))?;
         if shard.held_slots.is_any() && part.uses_slot(|slot| shard.held_slots.holds(slot)) {
             return Err(Failure::NotHere);
         }
-        // Reserve the keys until apply has locked them, so that no command is sealed behind the step.
-        let lease = Duration::from_millis(attempt.lease_ms);
-        let _reserved = shard
-            .transactions
-            .lock_queue
-            .try_reserve(part.keys(), lease, reservation.as_ref())
-            .ok_or(Failure::Conflict)?;
         self.log(&step(part), after_ms).await
     }
 
@@ -269,6 +280,18 @@ impl Connection {
 /// Whether a lock of this age has waited for its decision as long as a client waits for a shard.
 pub(super) fn is_in_doubt(node: &Service, lock_age: Duration) -> bool {
     !lock_age.is_zero() && lock_age > Duration::from_millis(node.config.current().proxy_timeout_ms).max(SHARD_TIMEOUT)
+}
+
+/// Waits until the slow script that the shard evaluates now has ended, or has exceeded `busy-reply-threshold`.
+async fn await_script_end(node: &Service, replica: &Replica) -> Outcome {
+    let Some(first) = replica.shard.evaluated_script() else { return Ok(()) };
+    while replica.shard.evaluated_script().is_some_and(|script| Arc::ptr_eq(&script, &first)) {
+        if is_busy_for_long(node, replica) {
+            return Err(Failure::Error(BUSY));
+        }
+        sleep(SCRIPT_POLL_EVERY).await;
+    }
+    Ok(())
 }
 
 /// Checks the watched keys of a step, and copies them and the keys of its commands into the workspace.

@@ -271,7 +271,12 @@ impl<'t, 'a> Attempt<'t, 'a> {
         };
         drop(lease);
         if decided != Err(Stop::Uncertain) {
-            let may_be_locked = prepared.iter().filter(|(_, answer)| *answer != Err(Stop::Conflict));
+            let may_be_locked = prepared.iter().filter(|(_, answer)| match answer {
+                Err(Stop::Conflict) => false,
+                // FINISH would wait for the script that has kept the shard from preparing.
+                Err(Stop::Refused(error)) => !error.starts_with(b"-BUSY "),
+                _ => true,
+            });
             self.finish(id, may_be_locked.map(|(shard, _)| *shard).collect(), decided.as_ref().ok().copied()).await;
         }
         decided.map(drop)
