@@ -67,6 +67,20 @@ fn a_replica_of_the_target_is_refused() {
 
 #[test]
 #[ignore = "needs Redis 8"]
+fn a_cairn_server_at_the_end_of_a_chain_from_the_target_is_refused() {
+    let [target, middle] = [(); 2].map(|()| Valkey::start_redis_8(&["--repl-diskless-sync-delay", "0"]));
+    let (tool, source) = (Tool::new(), Server::start(&[]));
+    fill(&mut target.client(), &["SET a 1"]);
+    for (mut replica, master_port) in [(middle.client(), target.port), (source.client(), middle.port)] {
+        fill(&mut replica, &[&format!("REPLICAOF 127.0.0.1 {master_port}")]);
+        wait_for("the link", || (info(&mut replica, "master_link_status") == "up").then_some(()));
+    }
+    let line = format!("import redis://{} --into {} --replace", address(source.port), address(target.port));
+    tool.fails(&line, &["is a replica of the target"]);
+}
+
+#[test]
+#[ignore = "needs Redis 8"]
 fn the_own_writes_of_a_writable_replica_are_copied() {
     let master = Valkey::start_redis_8(&["--repl-diskless-sync-delay", "0"]);
     let flags = ["--replica-read-only", "no", "--repl-diskless-sync-delay", "0"];

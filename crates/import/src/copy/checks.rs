@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use slot::Slot;
 
+use super::failover::CHAIN_MAX;
 use super::keys::{KeyCopier, unsupported_type};
 use super::origin::Origin;
 use crate::batch::Batch;
@@ -87,7 +88,7 @@ pub(super) fn preflight(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>, is_dr
 /// Fails if the source and the target are the same servers, even under different addresses, or if the source is a
 /// replica of the target. The copy would overwrite new writes with older values.
 fn refuse_same(origin: &mut Origin<'_>, target: &mut Target<'_>) -> Result<(), String> {
-    let ours = target.info()?;
+    let (source, ours) = (origin.endpoint, target.info()?);
     let mut is_same = origin.layout.masters.iter().any(|master| target.layout.masters.contains(master));
     for link in origin.revive_all()? {
         let theirs = InfoFields::ask(link, "default")?;
@@ -95,7 +96,10 @@ fn refuse_same(origin: &mut Origin<'_>, target: &mut Target<'_>) -> Result<(), S
             theirs.field(name).is_some_and(|id| ours.as_ref().and_then(|ours| ours.field(name)) == Some(id))
         };
         is_same |= ["run_id", "cairn_cluster_id"].iter().any(agree);
-        if !is_same && follows(&theirs, ours.as_ref(), &target.layout.masters) {
+        // A Cairn server in a chain of replicas has a replication id of its own, so check each server of the chain.
+        let master_of = |replica: &InfoFields| source.info_of(&replica.master_address()?).ok();
+        let mut chain = std::iter::successors(Some(theirs), master_of).take(CHAIN_MAX);
+        if !is_same && chain.any(|server| follows(&server, ours.as_ref(), &target.layout.masters)) {
             return Err(format!(
                 "{} is a replica of the target, so the import would overwrite new writes with older values. If it has \
                  the right data, send it REPLICAOF NO ONE first",

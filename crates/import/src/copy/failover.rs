@@ -8,7 +8,7 @@ use crate::remote::layout::Endpoint;
 use crate::remote::link::Link;
 
 /// The longest chain of replicas that is followed up to its master.
-const CHAIN_MAX: usize = 8;
+pub(super) const CHAIN_MAX: usize = 8;
 
 /// The place of a server among its master and its replicas, as last seen.
 #[derive(Default)]
