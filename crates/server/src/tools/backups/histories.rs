@@ -223,13 +223,11 @@ impl Histories<'_> {
                 warnings.push(format!("WARNING: {doubt}; {before} restores the data from before"));
             }
         }
-        if warnings.is_empty() {
-            warnings.extend(self.warn_of_deletion(rebuilt.key_counts().values().sum()));
-        }
+        warnings.extend(self.warn_of_deletion(rebuilt.key_counts().values().sum()));
         Ok(warnings)
     }
 
-    /// Warns if nearly all keys were deleted within one history, as by FLUSHALL.
+    /// Warns if nearly all keys are gone, as after FLUSHALL.
     fn warn_of_deletion(&self, keys_now: u64) -> Option<String> {
         self.catalog.live().into_iter().rev().take(PEAK_CHECKS_MAX).find_map(|backup| {
             let keys = Peak::sum(backup, self.store).ok().filter(|peak| peak.keys > DELETION_FACTOR * keys_now)?.keys;

@@ -76,7 +76,7 @@ pub(crate) fn take(arguments: &BackupArguments, from: Endpoint, terminal: &Termi
                 if let Err(unsent) = job.finish(&running.saved) {
                     terminal.print_status(&format!("{unsent:#}"));
                 }
-                bail!("{why:#}. The backup reaches up to {}", format_timestamp(running.saved.manifest.reaches_ms))
+                bail!("{why:#}. The backup was written up to {}", format_timestamp(running.saved.manifest.reaches_ms))
             }
         }
     }
