@@ -18,6 +18,8 @@ const COMMAND_BYTES_MAX: usize = 600 << 20;
 
 /// A reply of at least this many bytes probably has many elements.
 const LONG_REPLY_BYTES: usize = 64;
+/// As Lua tables, a reply takes at most this many times its length.
+const REPLY_GROWTH_MAX: usize = 64;
 
 /// The buffers for the command and the reply of a call. They are reused for the next call.
 pub(crate) struct Buffers {
@@ -86,10 +88,11 @@ impl Calls<'_> {
             return Ok((Value::Nil, Value::Nil));
         }
         let Buffers { command, ranges, reply } = &mut *self.buffers;
-        let command = match write_arguments(command, ranges, arguments) {
-            Ok(command) => command,
+        match check_arguments(arguments) {
+            Ok(bytes) => self.state.check_buffer(bytes)?,
             Err(text) => return shaped((Value::String(lua.create_string(text)?), Shape::Error)),
-        };
+        }
+        let command = write_arguments(command, ranges, arguments);
         self.state.charge([Work::CopiedBytes(command.raw().len())])?;
         if request == Request::AclCheck {
             return match self.host.may_run(command) {
@@ -108,8 +111,10 @@ impl Calls<'_> {
             return shaped(reader.reply()?);
         }
         // Convert the reply with the memory limit lifted, as it is between scripts, because that is faster. If the
-        // reply exceeds the limit, the next allocation fails.
-        lua.set_memory_limit(0)?;
+        // reply exceeds the limit, the next allocation fails. Only a huge reply keeps a limit, with room for garbage.
+        let is_huge = self.state.exceeds_memory(reply.len().saturating_mul(REPLY_GROWTH_MAX));
+        let room_bytes = self.state.meter.memory_bytes_max().saturating_add(reply.len());
+        lua.set_memory_limit(if is_huge { lua.used_memory().saturating_add(room_bytes) } else { 0 })?;
         let value = reader.reply();
         lua.set_memory_limit(self.state.meter.memory_bytes_max())?;
         self.state.charge([Work::Values(reader.value_count()), Work::CopiedBytes(reply.len())])?;
@@ -121,12 +126,8 @@ fn shaped((value, shape): (Value, Shape)) -> Result<(Value, Value)> {
     Ok((value, if shape == Shape::Plain { Value::Nil } else { Value::Integer(shape as i64) }))
 }
 
-/// Encodes the arguments of a call as a command.
-fn write_arguments<'a>(
-    bytes: &'a mut Vec<u8>,
-    ranges: &'a mut ArgumentRanges,
-    arguments: &MultiValue,
-) -> std::result::Result<Arguments<'a>, &'static str> {
+/// Returns the total length of the strings among the arguments of a call, or the error for the script.
+fn check_arguments(arguments: &MultiValue) -> std::result::Result<usize, &'static str> {
     if arguments.is_empty() {
         return Err("ERR Please specify at least one argument for this call");
     }
@@ -139,6 +140,15 @@ fn write_arguments<'a>(
     if longest > ARGUMENT_BYTES_MAX || total > COMMAND_BYTES_MAX {
         return Err("ERR an argument may have 512mb at most, and a command 600mb");
     }
+    Ok(total)
+}
+
+/// Encodes the checked arguments of a call as a command.
+fn write_arguments<'a>(
+    bytes: &'a mut Vec<u8>,
+    ranges: &'a mut ArgumentRanges,
+    arguments: &MultiValue,
+) -> Arguments<'a> {
     bytes.clear();
     write_command(
         bytes,
@@ -149,5 +159,5 @@ fn write_arguments<'a>(
             _ => unreachable!("only strings and numbers are left"),
         }),
     );
-    Ok(parse_stored(bytes, ranges).expect("`write_command` has written it"))
+    parse_stored(bytes, ranges).expect("`write_command` has written it")
 }

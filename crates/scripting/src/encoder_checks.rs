@@ -1,10 +1,9 @@
-//! What `cjson.encode` and `cmsgpack.pack` check while they work, by dialect.
+//! What `cjson.encode`, `cmsgpack.pack` and `struct.pack` check while they work, by dialect.
 //!
 //! Luau places an object key (a table, a function or a coroutine) by its address, and that moves other keys. They stay
 //! moved when the object is gone. So the order of such a table differs between replicas, which matters in V1 and V2.
 
 use crate::errors::halted;
-use crate::run::Halt;
 use crate::state::RunState;
 use mlua::{Error, Lua, Result, Table, Value};
 use std::rc::Rc;
@@ -48,12 +47,16 @@ impl EncoderChecks {
         Ok(())
     }
 
+    /// Fails if the output exceeds the script's memory.
+    pub(crate) fn check_size(&self, output_bytes: usize) -> Result<()> {
+        let (Self::V3(state) | Self::DryRun(_, state)) = self else { return Ok(()) };
+        state.check_buffer(output_bytes)
+    }
+
     /// Fails if the script must halt. Call it for each value, because a small table can contain another one many times.
     pub(crate) fn check_progress(&self, output_bytes: usize) -> Result<()> {
         let (Self::V3(state) | Self::DryRun(_, state)) = self else { return Ok(()) };
-        if output_bytes > state.meter.memory_bytes_max() {
-            return Err(halted(state.meter.halt(Halt::OutOfMemory)));
-        }
+        state.check_buffer(output_bytes)?;
         // A dry run must count the steps of its dialect, because `os.clock` shows them.
         if self.allows_any_order() { state.meter.step().map_err(halted) } else { Ok(()) }
     }

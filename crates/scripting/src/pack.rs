@@ -19,6 +19,7 @@ pub(crate) mod tests;
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 
 use crate::cost::Work;
+use crate::encoder_checks::EncoderChecks;
 use arguments::{Arguments, STACK_MAX, check_length, define, double_bits, single_bits, truncate};
 
 /// The maximum size of a packed integer, in bytes.
@@ -145,7 +146,7 @@ fn pack(arguments: &Arguments<'_>) -> Result<LuaString> {
     let text = arguments.string(1)?;
     let text = text.as_bytes();
     let mut format = Format::new(arguments, &text);
-    let mut packed = Vec::new();
+    let (mut packed, checks) = (Vec::new(), EncoderChecks::of(arguments.lua));
     let mut position = 2;
     while let Some(item) = format.next(packed.len())? {
         packed.resize(packed.len() + item.padding, 0);
@@ -163,6 +164,7 @@ fn pack(arguments: &Arguments<'_>) -> Result<LuaString> {
                 let size = if item.size == 0 { value.len() } else { item.size };
                 let taken = value.get(..size).ok_or_else(|| arguments.invalid(position + 1, "string too short"))?;
                 check_length(packed.len() + size)?;
+                checks.check_size(packed.len() + size)?;
                 packed.extend_from_slice(taken);
                 if item.letter == b's' {
                     packed.push(0);

@@ -4,7 +4,7 @@ use crate::cost::Work;
 use crate::errors::halted;
 use crate::meter::Meter;
 use crate::random::Random;
-use crate::run::{Dialect, LogLevel, Run};
+use crate::run::{Dialect, Halt, LogLevel, Run};
 use resp::Protocol;
 use std::cell::{Cell, RefCell};
 
@@ -96,6 +96,16 @@ impl RunState {
         // The call fails at the greatest depth of calls, which the script must not notice. The meter has any halt.
         let _ = host.call::<()>(());
         self.request.set(request);
+    }
+
+    /// Halts the script if a buffer outside of the VM would exceed its memory limit. One string can fill it many times.
+    pub(crate) fn check_buffer(&self, bytes: usize) -> mlua::Result<()> {
+        if self.exceeds_memory(bytes) { Err(halted(self.meter.halt(Halt::OutOfMemory))) } else { Ok(()) }
+    }
+
+    /// Whether so many bytes exceed the memory limit. Never in a run that replicas repeat, whose outcome is fixed.
+    pub(crate) fn exceeds_memory(&self, bytes: usize) -> bool {
+        bytes > self.meter.memory_bytes_max() && (self.is_limited.get() || self.dialect == Dialect::V3)
     }
 
     /// Charges the running script. Fails if the script must halt.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::stated::{GIB, capped, send};
+use crate::harness::server::UNDER_SMALL_RLIMIT;
 use crate::harness::{Client, Server, Value, wait_for, wire};
 
 /// With these formats an entry carries the counts of subscribers.
@@ -47,6 +48,28 @@ fn long_channels_that_a_script_counts() {
         subscribe(&mut subscribers[at % 10], "SUBSCRIBE", names);
     }
     one_more_is_too_many(&server, "SUBSCRIBE", "last".to_owned());
+}
+
+#[test]
+fn one_string_that_is_passed_many_times() {
+    for flags in [&[][..], &SCRIPTS_IN_THE_LOG] {
+        let server = Server::start_program(UNDER_SMALL_RLIMIT, flags);
+        let mut client = server.client();
+        let calls = [
+            "redis.call('rpush', 'list'",
+            "redis.pcall('exists'",
+            "redis.acl_check_cmd('exists'",
+            "redis.log(0",
+            "struct.pack(('s'):rep(500)",
+            "cmsgpack.pack(0",
+        ];
+        for call in calls {
+            let script = format!("local s, t = ('x'):rep(1e6), {{}} for i = 1, 500 do t[i] = s end {call}, unpack(t))");
+            let reply = client.call(&[b"EVAL", script.as_bytes(), b"0"]);
+            assert!(reply.is_error("") && reply.text().contains("memory"), "{call}: {reply:?}");
+        }
+        wait_for("the freed memory", || (client.run("RPUSH list 1") == Value::Integer(1)).then_some(()));
+    }
 }
 
 #[test]

@@ -187,7 +187,10 @@ impl Encoder<'_> {
                 b'\n' => self.text.extend_from_slice(b"\\n"),
                 b'\x0c' => self.text.extend_from_slice(b"\\f"),
                 b'\r' => self.text.extend_from_slice(b"\\r"),
-                0..0x20 | 0x7f => self.text.extend_from_slice(format!("\\u{byte:04x}").as_bytes()),
+                0..0x20 | 0x7f => {
+                    self.checks.check_size(self.text.len())?;
+                    self.text.extend_from_slice(format!("\\u{byte:04x}").as_bytes());
+                }
                 _ => self.text.push(byte),
             }
         }
