@@ -351,7 +351,7 @@ fn a_cluster_is_copied_whole_through_any_port_and_missing_slots_are_named() {
     tool.does("verify rescued", &["PARTIAL"]);
     tool.does(&format!("{restore} --allow-partial"), &["MISSING 10923-16383", "restored A PART of"]);
     rescue(&cluster.list[2], &["together: slots: all 16384"]);
-    tool.does(&format!("{restore} --keep-existing"), &["60 of them in the target"]);
+    tool.does(&format!("{restore} --keep-existing"), &["60 of them in the target", "NO PASSWORDS"]);
     assert_eq!(keys(target.port), expected);
 }
 

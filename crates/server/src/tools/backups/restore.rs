@@ -34,6 +34,8 @@ use crate::tools::scratch::Scratch;
 use crate::tools::terminal::Terminal;
 use crate::{configured_source, platform};
 
+const USERS_OF_RESCUE: &str = "WARNING: rescued data has NO PASSWORDS from configuration files. If the old nodes had \
+                               requirepass or users there, give the new ones the same lines";
 const USERS_OF_BACKUP: &str = "the users and passwords of the backup take precedence over those in the node's files. \
                                If a password has changed since, restore with --skip-users";
 
@@ -228,6 +230,9 @@ impl Restore<'_> {
         self.refuse_missing(&rebuilt.missing)?;
         let named_slots = self.arguments.slots.as_ref().map(|_| &self.slots);
         rebuilt.warnings = of_moment.map_or_else(|| self.histories.check_newest(&rebuilt, named_slots), Ok)?;
+        if selection.newest.is_rescued() && !self.arguments.skip_users {
+            rebuilt.warnings.push(USERS_OF_RESCUE.to_owned());
+        }
         Ok(rebuilt)
     }
 
