@@ -176,6 +176,11 @@ fn filter(level: LogLevel) -> Targets {
     };
     Targets::new()
         .with_default(libraries)
+        // It logs a failed membership change as Rust's debug output, and also returns it to a caller that retries.
+        .with_target(
+            "openraft::raft::api::management",
+            if libraries > LevelFilter::ERROR { libraries } else { LevelFilter::OFF },
+        )
         .with_targets(OWN.iter().map(|name| (*name, own)))
         .with_target(BANNER, LevelFilter::INFO)
 }
