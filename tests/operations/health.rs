@@ -208,6 +208,33 @@ fn damaged_and_deleted_files_are_written_anew() {
 }
 
 #[test]
+fn truncated_files_are_noticed_without_a_check() {
+    let (mut server, admin) = alone("");
+    let (mut client, dir, mut count) = (server.client(), data(&server), 0);
+    let mut push = || {
+        count += 1;
+        assert_eq!(client.call(&[b"RPUSH", b"list", &[1; 4000]]), Value::Integer(count));
+    };
+    wait_for("a journal that keeps large entries", || {
+        push();
+        dir.join("journal/2").exists().then_some(())
+    });
+    push();
+    fs::remove_file(dir.join("journal/2")).unwrap();
+    ["journal/0", "journal/1", "marks"].iter().for_each(|name| fs::write(dir.join(name), "").unwrap());
+    push();
+    fs::write(snapshot(&server), "").unwrap();
+    wait_for("another snapshot", || (fs::metadata(snapshot(&server)).ok()?.len() > 0).then_some(()));
+    admin.await_well();
+    push();
+    server.kill();
+    server.restart();
+    assert_eq!(server.client().run("LLEN list"), Value::Integer(count));
+    fs::write(dir.join("raft/db"), "").unwrap();
+    admin.await_status(6, "could not start again");
+}
+
+#[test]
 fn files_that_only_a_start_reads_are_renewed() {
     let (mut server, admin) = alone("");
     assert_eq!(server.client().run("SET early 1"), Value::ok());

@@ -144,6 +144,11 @@ impl Disk {
         self.is_turn_requested = self.journal.at() > 0;
     }
 
+    /// See [`Journal::replace_lost_segments`].
+    pub(crate) fn replace_lost_segments(&mut self) -> Option<Error> {
+        self.journal.replace_lost_segments().inspect(|_| self.request_turn())
+    }
+
     fn append(&mut self, mut record: Record) -> io::Result<()> {
         if !self.journal.fits(&record) || self.is_turn_requested && self.journal.can_turn() {
             self.make_room(&record)?;

@@ -238,6 +238,30 @@ impl Journal {
         grown.map(|(segment, length)| self.resize(segment, length)).transpose().map(|done| done.is_some())
     }
 
+    /// Gives the segments that another program has truncated or deleted their length again, so that they can be reused.
+    /// Returns the damage, if there is any: their records and payloads are lost.
+    pub(crate) fn replace_lost_segments(&mut self) -> Option<Error> {
+        let mut damage = None;
+        for (segment, length) in self.segments.all() {
+            let path = path_of(&self.dir, segment);
+            let is_deleted = |error: io::Error| error.kind() == io::ErrorKind::NotFound;
+            if !fs::metadata(&path).map_or_else(is_deleted, |found| found.len() < length) {
+                continue;
+            }
+            let mut replace = || {
+                let file = OpenOptions::new().write(true).create(true).truncate(false).open(&path)?;
+                file.set_len(length).and_then(|()| file.sync_all())?;
+                if let Some((_, open)) = self.current.as_mut().filter(|(current, _)| *current == segment) {
+                    *open = blocks::open_to_write(&path)?;
+                }
+                Ok::<_, io::Error>(files::sync_dir(&self.dir)?)
+            };
+            let failure = replace().err().map_or_else(String::new, |why| format!(", and cannot be replaced: {why}"));
+            damage = Some(Error::damaged(&path, format!("it was truncated or deleted{failure}")));
+        }
+        damage
+    }
+
     /// Extends or truncates a reusable segment from `length` to the normal size.
     fn resize(&mut self, segment: u32, length: u64) -> io::Result<()> {
         if length == self.file_bytes {

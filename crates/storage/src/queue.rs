@@ -26,6 +26,8 @@ pub(crate) enum Work {
     /// Writes the file `marks` anew, and continues the journal in another segment. Only a start reads them, so their
     /// damage would otherwise stay hidden.
     Refresh,
+    /// Looks for segments of the journal that another program has truncated or deleted.
+    CheckSegments,
     /// Passes the request on to the thread `sled`.
     CopySled(CopyRequest),
     /// Completes when everything queued before it is visible to readers.

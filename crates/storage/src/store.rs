@@ -1,5 +1,6 @@
 //! The store's handle, which implements [`raft::LogStore`] with the log thread and the files thread.
 
+mod lost_files;
 mod verifier;
 
 use std::io;
@@ -10,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use lost_files::FileWatch;
 use parking_lot::Mutex;
 use raft::{
     Damage, DiskFault, Done, Durability, GroupId, GroupLog, LogChange, LogId, LogStore, OnIndexVerdict, SnapshotMeta,
@@ -150,13 +152,13 @@ impl Store {
         let watchdog = Watchdog::new(self.dir(), self.0.identity.clone())?;
         // The thread must not keep the store open, because it may hang.
         let (is_open, shared) = (Arc::downgrade(&self.0), Arc::clone(&self.0.shared));
-        let snapshots = self.0.snapshots.clone();
+        let (mut file_watch, verifier) = (FileWatch::new(self.dir()), Arc::clone(&self.0.verifier));
         let watch = move || {
             let watchdog = shared.watchdog.get_or_init(|| watchdog);
             while is_open.strong_count() > 0 {
                 watchdog.check(&shared.health);
                 if shared.health.moved_file().is_none() {
-                    find_missing_snapshots(&shared, &snapshots);
+                    file_watch.check(&shared, &verifier);
                 }
                 files::pause(watchdog::CHECK_EVERY);
             }
@@ -269,18 +271,6 @@ impl Drop for Inner {
 /// The newest snapshot that the log of a group knows of.
 fn expected_snapshot(shared: &Shared, group: GroupId) -> Option<LogId> {
     shared.groups.lock().get(&group)?.as_ref().ok()?.snapshot
-}
-
-fn find_missing_snapshots(shared: &Shared, snapshots: &Path) {
-    let groups: Vec<GroupId> = shared.groups.lock().keys().copied().collect();
-    for group in groups {
-        let Some(expected) = expected_snapshot(shared, group) else { continue };
-        if let Err(error) = snapshot::find(&snapshot::folder(snapshots, group), Some(expected))
-            && expected_snapshot(shared, group) == Some(expected)
-        {
-            shared.damage.record_snapshot(group, &error.into());
-        }
-    }
 }
 
 fn stopping() -> io::Error {

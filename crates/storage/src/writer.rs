@@ -66,6 +66,18 @@ pub(crate) struct Shared {
     pub(crate) failure: watch::Sender<Option<String>>,
 }
 
+impl Shared {
+    /// Records that any entry of any group may be damaged. Each group then replaces its log by a snapshot.
+    fn record_damaged_logs(&self, error: &io::Error) {
+        let last = |(group, state): (&GroupId, &Result<GroupState, _>)| {
+            Some((*group, state.as_ref().ok()?.range().next_back()?))
+        };
+        // Release this lock FIRST: a reader of the damage takes the two locks in the other order.
+        let ends: Vec<_> = self.groups.lock().iter().filter_map(last).collect();
+        ends.into_iter().for_each(|(group, index)| self.damage.record_log(group, index, error));
+    }
+}
+
 /// The state of the log thread.
 pub(crate) struct Writer {
     pub(crate) shared: Arc<Shared>,
@@ -204,10 +216,15 @@ impl Writer {
                 }
             }
             // Opening a file again would fail, and end the node.
-            Work::Refresh if self.shared.watchdog.get().is_some_and(Watchdog::cannot_reopen) => (),
+            Work::Refresh | Work::CheckSegments if self.shared.watchdog.get().is_some_and(Watchdog::cannot_reopen) => {}
             Work::Refresh => {
                 round.marks_first = true;
                 self.disk.request_turn();
+            }
+            Work::CheckSegments => {
+                if let Some(damage) = self.disk.replace_lost_segments() {
+                    self.shared.record_damaged_logs(&damage.into());
+                }
             }
             Work::CopySled(request) => self.disk.copy_sled(request),
             Work::Barrier(barrier) => round.barriers.push(barrier),

@@ -90,6 +90,11 @@ impl Segments {
         all
     }
 
+    /// The numbers and lengths of all segments.
+    pub(crate) fn all(&self) -> impl Iterator<Item = (u32, u64)> {
+        self.segments.iter().map(|(number, segment)| (*number, segment.file_bytes))
+    }
+
     /// How many segments are not pinned.
     pub(crate) fn unpinned_count(&self) -> usize {
         self.segments.len() - self.pins.0.len()
