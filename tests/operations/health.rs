@@ -235,6 +235,18 @@ fn truncated_files_are_noticed_without_a_check() {
 }
 
 #[test]
+fn an_older_copy_over_the_open_files_is_noticed_without_a_check() {
+    let (server, admin) = alone("");
+    let paths = ["raft/conf", "raft/db", "marks", "journal/0", "journal/1"].map(|name| data(&server).join(name));
+    let older = paths.each_ref().map(|path| fs::read(path).unwrap());
+    assert_eq!(server.client().run("SET order paid"), Value::ok());
+    admin.says("check", 0, "keys: 1");
+    paths.iter().zip(older).for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
+    admin.await_status(6, "could not start again");
+    wait_for("a refusal", || server.client().run("SET other 1").is_error("MISCONF The files").then_some(()));
+}
+
+#[test]
 fn files_that_only_a_start_reads_are_renewed() {
     let (mut server, admin) = alone("");
     assert_eq!(server.client().run("SET early 1"), Value::ok());

@@ -1,9 +1,10 @@
-//! Notices files that another program has truncated or deleted, for example to free space, and starts their repair. The
-//! watchdog's thread runs this. Only a check finds bytes that have changed in place.
+//! Notices files that another program has truncated, deleted or overwritten with a copy, and starts their repair or
+//! their verification. The watchdog's thread runs this. Only a check finds single bytes that have changed.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -23,12 +24,48 @@ const SLED_HEAD_BYTES: u64 = 512;
 pub(super) struct FileWatch {
     dir: PathBuf,
     lengths: BTreeMap<PathBuf, u64>,
-    was_sled_empty: bool,
+    sled: Option<SledSigns>,
+    /// The last look has seen a foreign write to sled's files, which may have gone on.
+    was_sled_touched: bool,
+}
+
+/// What shows a foreign write to sled's files. The length of `db` does not: sled shortens and extends that file itself.
+#[derive(Clone, Copy)]
+struct SledSigns {
+    is_empty: bool,
+    /// The mtime of `db`. A copy that preserves times sets it back.
+    modified: (i64, i64),
+    /// The ctime of `conf`, which sled writes only once.
+    settings_changed: (i64, i64),
+}
+
+impl SledSigns {
+    fn read(dir: &Path) -> Option<Self> {
+        let (file, settings) = (File::open(dir.join("raft/db")).ok()?, fs::metadata(dir.join("raft/conf")).ok()?);
+        let (metadata, mut head) = (file.metadata().ok()?, Vec::new());
+        file.take(SLED_HEAD_BYTES).read_to_end(&mut head).ok()?;
+        Some(Self {
+            is_empty: head.iter().all(|byte| *byte == 0),
+            modified: (metadata.mtime(), metadata.mtime_nsec()),
+            settings_changed: (settings.ctime(), settings.ctime_nsec()),
+        })
+    }
+
+    fn is_touched_since(self, before: Self) -> bool {
+        self.is_empty && !before.is_empty
+            || self.modified < before.modified
+            || self.settings_changed != before.settings_changed
+    }
 }
 
 impl FileWatch {
     pub(super) fn new(dir: &Path) -> Self {
-        Self { dir: dir.to_path_buf(), lengths: journal_and_marks(dir), was_sled_empty: is_sled_empty(dir) }
+        Self {
+            dir: dir.to_path_buf(),
+            lengths: journal_and_marks(dir),
+            sled: SledSigns::read(dir),
+            was_sled_touched: false,
+        }
     }
 
     pub(super) fn check(&mut self, shared: &Shared, verifier: &Arc<SledVerifier>) {
@@ -41,8 +78,10 @@ impl FileWatch {
         if has_shrunk(&self.dir.join("marks")) {
             let _stopping = shared.queue.push(Work::Refresh);
         }
-        let was_sled_empty = std::mem::replace(&mut self.was_sled_empty, is_sled_empty(&self.dir));
-        if self.was_sled_empty && !was_sled_empty {
+        let is_touched = SledSigns::read(&self.dir)
+            .is_some_and(|signs| self.sled.replace(signs).is_some_and(|before| signs.is_touched_since(before)));
+        if std::mem::replace(&mut self.was_sled_touched, is_touched) || is_touched {
+            let _stopping = shared.queue.push(Work::Refresh);
             verifier.request(Box::new(drop));
         }
         self.check_snapshots(shared, &before);
@@ -77,11 +116,4 @@ fn journal_and_marks(dir: &Path) -> BTreeMap<PathBuf, u64> {
 
 fn with_length(path: PathBuf) -> Option<(PathBuf, u64)> {
     fs::metadata(&path).ok().map(|metadata| (path, metadata.len()))
-}
-
-/// The length of sled's file says nothing: sled shortens the file itself, and its next write would extend it again.
-fn is_sled_empty(dir: &Path) -> bool {
-    let mut head = Vec::new();
-    let read = File::open(dir.join("raft/db")).and_then(|file| file.take(SLED_HEAD_BYTES).read_to_end(&mut head));
-    read.is_ok() && head.iter().all(|byte| *byte == 0)
 }
