@@ -50,6 +50,20 @@ fn many_items_for_a_full_cuckoo_filter_are_refused() {
     assert_refused(&client.run(&insert(5000)));
     assert_eq!(client.run("CF.EXISTS f 0"), Value::Integer(0));
     assert_eq!(client.run(&insert(6)).elements().last(), Some(&Value::Integer(-1)));
+    assert_eq!(client.run("CF.RESERVE growing 4 BUCKETSIZE 1 EXPANSION 1"), Value::ok());
+    assert_refused(&client.run(&format!("CF.INSERT growing ITEMS{}", " a".repeat(100_000))));
+    assert_eq!(client.run(&format!("CF.INSERT growing ITEMS{}", " a".repeat(500))).elements().len(), 500);
+}
+
+#[test]
+fn merging_a_large_digest_thousands_of_times_is_refused() {
+    let server = Server::start(&[]);
+    let mut client = server.client();
+    assert_eq!(client.run("TDIGEST.CREATE t COMPRESSION 100000"), Value::ok());
+    let add = (0..50_000).fold("TDIGEST.ADD t".to_owned(), |line, value| line + &format!(" {value}"));
+    assert_eq!(client.run(&add), Value::ok());
+    assert_refused(&client.run(&format!("TDIGEST.MERGE merged 10000{}", " t".repeat(10_000))));
+    assert_eq!(client.run("TDIGEST.MERGE merged 2 t t"), Value::ok());
 }
 
 #[test]

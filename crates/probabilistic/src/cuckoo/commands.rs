@@ -114,10 +114,14 @@ fn added_bytes(
     let mut grown = present.cloned().or_else(|| create(capacity?, DEFAULT_OPTIONS).ok())?;
     // An item without a slot uses all iterations and undoes them, and the leader repeats this trial.
     let steps_per_failure = 8 * u64::from(grown.options.max_iterations);
-    let left_counts = (1..=items.remaining() as u64).rev();
-    for (left_count, item) in left_counts.zip(items.rest()) {
+    let (count, tables_before) = (items.remaining() as u64, grown.tables.len());
+    for (left_count, item) in (1..=count).rev().zip(items.rest()) {
         if grown.insert(item).is_err() {
             limit_work(context, left_count * steps_per_failure)?;
+        } else if grown.tables.len() > 2 * EXPANSIONS_MAX {
+            // Only tables of one size get so many. Each begins with a failure, and every later item searches it.
+            let added = (grown.tables.len() - tables_before) as u64 * count / (count - left_count + 1);
+            limit_work(context, added * (steps_per_failure + count))?;
         }
     }
     Some(TABLE_COPIES * (grown.table_bytes() - present.map_or(0, CuckooFilter::table_bytes)))

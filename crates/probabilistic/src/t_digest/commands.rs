@@ -2,7 +2,7 @@
 
 use keyspace::{Context, Keyspace, format_double};
 use module_api::Handler::{Grow, Read};
-use module_api::{Args, Command, GrowthRule, Keys, Outcome, write_fields};
+use module_api::{Args, Command, GrowthRule, Keys, Outcome, limit_work, write_fields};
 use resp::Reply;
 
 use super::distribution::Distribution;
@@ -88,6 +88,8 @@ fn add(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &
 const MERGE_GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
     let digests = arguments.iter().skip(1).filter_map(|key| keyspace.peek_module::<TDigest>(context, key));
     let count: usize = digests.map(|digest| digest.centroids.len()).sum();
+    // Each centroid is copied, sorted and merged.
+    limit_work(context, 4 * count as u64)?;
     Some(2 * count.min(TDigest::new(COMPRESSION_MAX)?.capacity()) * size_of::<Centroid>())
 });
 
