@@ -273,7 +273,8 @@ fn the_status_reports_a_sentinel_that_watches_another_server_under_the_same_name
 #[test]
 fn a_sentinel_keeps_the_last_copy() {
     let _room = Room::take(4);
-    let (mut first, mut second) = pair("");
+    let mut first = start(&format!("{USERS}admin-port {}\n", free_port()), &[]);
+    let mut second = start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]);
     let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", first.port);
     let (mut sentinel, check) = (start(&lines, &["--sentinel"]), format!("SENTINEL CKQUORUM {NAME}"));
     await_reply(sentinel.port, &check, "OK ");
@@ -290,6 +291,9 @@ fn a_sentinel_keeps_the_last_copy() {
     let backup = sentinel.directory().join("backup");
     Admin::offline().does(&format!("recover {command} --output {}", backup.display()));
     Admin::offline().says(&format!("verify {} --replay", backup.display()), 0, "1 in database 0");
+    Admin::of([&first]).await_status(5, &format!("the Sentinel 127.0.0.1:{} keeps a copy", sentinel.port));
+    std::fs::remove_dir_all(command.strip_prefix("--dir ").expect("a directory")).expect("it is the test's");
+    wait_for("the end of the report", || (!Admin::of([&first]).run("status").1.contains("keeps a copy")).then_some(()));
 }
 
 #[test]

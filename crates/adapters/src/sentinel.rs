@@ -34,8 +34,11 @@ pub const SECOND_MASTER: &str = "second-master";
 /// The first word of the message `other-data,,SENTINEL_ID`: the receiver is a master, but lacks the data set that this
 /// Sentinel knows.
 pub const OTHER_DATA: &str = "other-data";
+/// The first word of the message `former-data,,SENTINEL_ID`: that Sentinel keeps the copy of a data set that the servers
+/// have lost or replaced.
+pub const FORMER_DATA: &str = "former-data";
 /// The first words of all reports of faults.
-pub const REPORTS: [&str; 5] = [UNREACHED, CHANGED_SECRET, STRAY, SECOND_MASTER, OTHER_DATA];
+pub const REPORTS: [&str; 6] = [UNREACHED, CHANGED_SECRET, STRAY, SECOND_MASTER, OTHER_DATA, FORMER_DATA];
 
 /// The last known state of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -15,7 +15,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use adapters::sentinel::{CHANGED_SECRET, OTHER_DATA, SECOND_MASTER, STRAY, SentinelRequest, SentinelState, UNREACHED};
+use adapters::sentinel::{OTHER_DATA, SECOND_MASTER, STRAY, SentinelRequest, SentinelState, UNREACHED};
 use config::{Member, Sentinel, WatchedMaster};
 use keyspace::matches_glob;
 use platform::{Connect, tasks};
@@ -72,8 +72,8 @@ pub struct Watch<C: Clock> {
     /// The masters that already have a task that receives the hello messages of other Sentinels.
     subscribed: RefCell<BTreeSet<String>>,
     invitations: RefCell<BTreeMap<String, Invitation>>,
-    /// The masters whose voter processes would restart with another secret.
-    changed_secrets: RefCell<BTreeSet<String>>,
+    /// See [`Self::set_voter_faults`].
+    voter_faults: RefCell<Vec<(String, &'static str)>>,
     /// For each master, another Sentinel that has left it but still answers clients.
     strays: RefCell<BTreeMap<String, Member>>,
     resolve: Resolve,
@@ -105,7 +105,7 @@ impl<C: Clock> Watch<C> {
             followed: RefCell::default(),
             subscribed: RefCell::default(),
             invitations: RefCell::default(),
-            changed_secrets: RefCell::default(),
+            voter_faults: RefCell::default(),
             strays: RefCell::default(),
             resolve,
             stop,
@@ -183,9 +183,9 @@ impl<C: Clock> Watch<C> {
         invitations.iter().filter_map(configured).collect()
     }
 
-    /// Records the masters whose voter processes would restart with another secret.
-    pub fn set_changed_secrets(&self, names: BTreeSet<String>) {
-        *self.changed_secrets.borrow_mut() = names;
+    /// Records the faults of the voter processes: the name of a master, and the first word of the report to it.
+    pub fn set_voter_faults(&self, faults: Vec<(String, &'static str)>) {
+        *self.voter_faults.borrow_mut() = faults;
     }
 
     /// Builds the current `sentinel` lines for the configuration file.
@@ -368,10 +368,11 @@ impl<C: Clock> Watch<C> {
         let reports = [
             second_master.map(|server| format!("{SECOND_MASTER},{},{id}", member(server))),
             unreached.map(|replica| format!("{UNREACHED},{},{id}", member(replica))),
-            self.changed_secrets.borrow().contains(name).then(|| format!("{CHANGED_SECRET},,{id}")),
             self.strays.borrow().get(name).map(|stray| format!("{STRAY},{stray},{id}")),
         ];
-        reports.into_iter().flatten().filter(|_| observations.is_cairn(name)).collect()
+        let faults = self.voter_faults.borrow();
+        let of_voter = faults.iter().filter(|(master, _)| master == name).map(|(_, kind)| format!("{kind},,{id}"));
+        reports.into_iter().flatten().chain(of_voter).filter(|_| observations.is_cairn(name)).collect()
     }
 
     async fn ask_for_invitation(&self, name: &str, link: &mut Link) {

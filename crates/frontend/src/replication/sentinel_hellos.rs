@@ -69,6 +69,8 @@ impl SentinelHellos {
             let heard = all.entry(id).or_default();
             heard.at_ns = now_ns;
             match REPORTS.into_iter().find(|kind| *kind == first) {
+                // A report without an address is about its sender.
+                Some(kind) if second.is_empty() => drop(heard.reports.insert(kind, (heard.address.clone(), now_ns))),
                 Some(kind) => drop(heard.reports.insert(kind, (second, now_ns))),
                 None => {
                     heard.address = hostport::join(&first, second);

@@ -165,7 +165,7 @@ async fn watch(
         }
         let watched = watch.lines().masters;
         voters.maintain(&watch.invitations(), &watched);
-        watch.set_changed_secrets(voters.with_changed_secret(&watched));
+        watch.set_voter_faults(voters.faults(&watched));
         if let Some(file) = &file {
             rewrite_config(file, &watch.lines(), &mut written);
         }

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use adapters::sentinel::{CHANGED_SECRET, FORMER_DATA};
 use node::config::{Config, PEER_PORT_OFFSET, Settings, WatchedMaster, is_for_voters, params};
 use rustix::process::{Pid, Signal, kill_process};
 use sentinel::Invitation;
@@ -82,8 +83,24 @@ impl Voters {
         gone.for_each(|(_, mut voter)| voter.end());
     }
 
+    /// What the Sentinel has to report to its masters.
+    pub(crate) fn faults(&self, watched: &[WatchedMaster]) -> Vec<(String, &'static str)> {
+        let of_secrets = self.with_changed_secret(watched).into_iter().map(|name| (name, CHANGED_SECRET));
+        of_secrets.chain(self.with_former_data().into_iter().map(|name| (name, FORMER_DATA))).collect()
+    }
+
+    /// The masters whose processes have set a directory aside, as `NAME.SECONDS`.
+    fn with_former_data(&self) -> BTreeSet<String> {
+        let master_of = |entry: fs::DirEntry| {
+            let folder = entry.file_name().into_string().ok().filter(|folder| !self.running.contains_key(folder))?;
+            let (name, seconds) = folder.rsplit_once('.')?;
+            seconds.parse::<u64>().is_ok().then(|| name.to_owned())
+        };
+        fs::read_dir(&self.home).into_iter().flatten().flatten().filter_map(master_of).collect()
+    }
+
     /// The masters whose processes use an earlier `auth-pass` as their secret for peers.
-    pub(crate) fn with_changed_secret(&self, watched: &[WatchedMaster]) -> BTreeSet<String> {
+    fn with_changed_secret(&self, watched: &[WatchedMaster]) -> BTreeSet<String> {
         let has_changed = |master: &&WatchedMaster| {
             let voter = self.running.get(&master.name);
             voter.is_some_and(|voter| voter.child.is_some() && voter.password != master.password)

@@ -1,6 +1,6 @@
 //! The problems that follow from the hello messages and the reports of Sentinels.
 
-use adapters::sentinel::{CHANGED_SECRET, OTHER_DATA, SECOND_MASTER, STRAY, UNREACHED};
+use adapters::sentinel::{CHANGED_SECRET, FORMER_DATA, OTHER_DATA, SECOND_MASTER, STRAY, UNREACHED};
 use admin_api::Problem;
 use commands::Subscribed;
 use raft::{Clock as _, Member, NodeId};
@@ -11,7 +11,9 @@ use crate::service::Service;
 
 /// The problems of the Sentinels themselves.
 pub(super) fn problems(node: &Service) -> impl Iterator<Item = Problem> {
-    of_sentinels(node).or_else(|| of_sentinel_secret(node)).into_iter().chain(of_stray_sentinel(node))
+    [of_former_data(node), of_sentinels(node).or_else(|| of_sentinel_secret(node)), of_stray_sentinel(node)]
+        .into_iter()
+        .flatten()
 }
 
 /// Sentinels also see a second master at which the servers cannot log in, or whose replicas are down.
@@ -55,6 +57,14 @@ fn of_sentinels(node: &Service) -> Option<Problem> {
         }
     };
     Some(Problem { allows_restart: true, ..problem("member", text, advice) })
+}
+
+fn of_former_data(node: &Service) -> Option<Problem> {
+    let sentinel = report(node, FORMER_DATA)?;
+    let text = format!("has LOST or replaced its former data, of which the Sentinel {sentinel} keeps a copy");
+    let advice = "if you need that data, save it with the command in that Sentinel's log, and restore it. Then delete \
+                  the directory that the log names";
+    node.control.home().leads().then(|| Problem { allows_restart: true, ..problem("member", text, advice) })
 }
 
 fn of_stray_sentinel(node: &Service) -> Option<Problem> {
