@@ -115,6 +115,8 @@ fn nobody_is_fenced_if_no_follower_agrees_with_the_leader() {
     assert_eq!(trio.nodes[leader].client().run("DEBUG SET-LOCAL order open"), Value::ok());
     admin.says("check", 5, "order");
     admin.await_status(5, "If the master is right");
+    let ok_to_stop = format!("ok-to-stop {}", address(trio.nodes[leader].port));
+    wait_for("a refusal", || admin.run(&ok_to_stop).1.contains("all other copies").then_some(()));
     let followers = trio.others(leader);
     assert_eq!(trio.nodes[followers[0]].client().run("GET order").text(), "paid");
 

@@ -73,7 +73,7 @@ pub fn is_catching_up(cluster: &Cluster) -> bool {
 
 /// Names each group that has a majority now, and would lose it without this node. Also names each group whose
 /// majority may be running out of sight with this node: a network partition looks the same as stopped nodes. And
-/// each shard whose settings need this node for writes.
+/// each shard whose settings need this node for writes, or whose other copies all differ.
 pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
     let reason = |group: &Shard| {
         let voters = || group.replicas.iter().filter(|replica| replica.votes);
@@ -81,6 +81,10 @@ pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
         if !node.answers && !own.is_empty() && 2 * cluster.silent_voters(group).len() > voters().count() {
             let (asked, name) = (&cluster.answered_by, group.name());
             return Some(format!("{asked} reaches neither this node nor a majority of {name}: ask another node"));
+        }
+        let is_reference = node.answers && own.iter().any(|copy| !copy.differs);
+        if is_reference && !others.is_empty() && others.iter().all(|other| other.differs) {
+            return Some(format!("all other copies of {} differ from its own: see `cairn-admin status`", group.name()));
         }
         let missing: Vec<&str> =
             others.iter().filter(|other| !other.is_up_to_date()).map(|other| &*other.address).collect();
