@@ -34,7 +34,7 @@ fn fill(client: &mut Client, value: &[u8], cap_bytes: u64) {
 
 #[test]
 fn a_full_node_refuses_the_ttls_that_it_has_no_memory_for() {
-    let mut server = Server::start_program(UNDER_RLIMIT, &[]);
+    let mut server = Server::start(&[]);
     let client = &mut server.client();
     let fields: Vec<String> = (0..1000).map(|field| field.to_string()).collect();
     let hashes = 0..900;
@@ -267,7 +267,7 @@ fn a_reply_that_the_change_feed_has_no_memory_for_is_refused() {
 
 #[test]
 fn the_voter_with_the_least_memory_limits_the_shard() {
-    let mut trio = Trio::start_program(UNDER_RLIMIT, &["--election-timeout-ms", "1500", "3000"]);
+    let mut trio = Trio::start(&["--election-timeout-ms", "1500", "3000"]);
     let leader = trio.leader();
     let small = trio.others(leader)[0];
     let cap_bytes = cap_tightly(&mut trio.nodes[small]);
@@ -332,16 +332,4 @@ fn the_leaders_of_a_cluster_do_not_each_admit_the_whole_headroom() {
         assert!(reply.is_error("OOM"), "{reply:?}");
         assert_eq!(client.run(&format!("COPY {{{key}}} {{{key}}}1")), Value::Integer(1));
     }
-}
-
-#[test]
-fn freed_memory_counts_against_an_rlimit_that_comes_after_the_start() {
-    let mut server = Server::start(&[]);
-    let client = &mut server.client();
-    (0..15).for_each(|key| assert_eq!(client.call(&[b"SET", &[key], &vec![key; 20_000_000]]), Value::ok()));
-    assert_eq!(client.run("FLUSHALL SYNC"), Value::ok());
-    wait_for("freed memory", || (number(&server, "allocator_allocated") < 100 * MIB).then_some(()));
-    cap_tightly(&mut server);
-    wait_for("the limit", || (server.info("cairn_node_memory_limit_source") == "rlimit-data").then_some(()));
-    assert!(number(&server, "cairn_node_headroom_bytes") < 100 * MIB, "only large values could reuse that memory");
 }

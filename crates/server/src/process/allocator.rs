@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
-use std::sync::OnceLock;
+use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use node::{AllocatorBytes, MemoryProbe, MemorySample};
@@ -73,20 +73,18 @@ pub(crate) fn set_allocator() -> io::Result<()> {
     Err(command.args(arguments).env(ALLOCATOR_VARIABLE, settings).exec())
 }
 
-/// Whether the process has started under an rlimit. Otherwise the allocator lacks [`RLIMIT_SETTINGS`], so an allocation
-/// may fail although another arena has free address space. The first call logs that.
-pub(super) fn suits_rlimit() -> bool {
-    static SUITS: OnceLock<bool> = OnceLock::new();
-    *SUITS.get_or_init(|| {
+/// Logs once that an rlimit has appeared after the start. The allocator then lacks [`RLIMIT_SETTINGS`], so its address
+/// space may run out while much of it counts as free.
+pub(super) fn warn_of_late_rlimit() {
+    static CHECK: Once = Once::new();
+    CHECK.call_once(|| {
         let settings = env::var(ALLOCATOR_VARIABLE).unwrap_or_default();
-        let suits = settings.contains(RLIMIT_SETTINGS) || settings.contains(SMALL_RLIMIT_SETTINGS);
-        if !suits {
+        if !settings.contains(RLIMIT_SETTINGS) && !settings.contains(SMALL_RLIMIT_SETTINGS) {
             tracing::warn!(
-                "the memory rlimit was set after the start, so freed memory still counts against it: restart the server under it"
+                "the memory rlimit was set after the start: restart the server under it, or it may end before it answers -OOM"
             );
         }
-        suits
-    })
+    });
 }
 
 /// The functions that read the memory statistics.
