@@ -101,7 +101,9 @@ pub fn run(run_job: RunJob) -> ExitCode {
             _ if why.source().is_some() => {
                 "\n--host must name an admin-port. With tls-admin it needs --cacert, and perhaps --cert."
             }
-            Code::Unavailable if is_recovery => "\nIf the node has just started, try again. Stop the node, and recover it with --config or --dir, if this lasts.",
+            Code::Unavailable if is_recovery => {
+                "\nIf the node has just started, try again. Otherwise stop it, and recover it with --config or --dir."
+            }
             _ => "",
         };
         let _ = writeln!(io::stderr(), "cairn-admin: {message}{hint}");

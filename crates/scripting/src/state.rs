@@ -98,7 +98,8 @@ impl RunState {
         self.request.set(request);
     }
 
-    /// Halts the script if a buffer outside of the VM would exceed its memory limit. One string can fill it many times.
+    /// Halts the script if a buffer outside of the VM would exceed its memory limit. A script can pass one string
+    /// many times, so the buffer may be far larger than the VM.
     pub(crate) fn check_buffer(&self, bytes: usize) -> mlua::Result<()> {
         if self.exceeds_memory(bytes) { Err(halted(self.meter.halt(Halt::OutOfMemory))) } else { Ok(()) }
     }

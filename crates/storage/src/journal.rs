@@ -238,7 +238,7 @@ impl Journal {
         grown.map(|(segment, length)| self.resize(segment, length)).transpose().map(|done| done.is_some())
     }
 
-    /// Gives the segments that another program has truncated or deleted their length again, so that they can be reused.
+    /// Restores the length of each segment that another program has truncated or deleted, so that it can be reused.
     /// Returns the damage, if there is any: their records and payloads are lost.
     pub(crate) fn replace_lost_segments(&mut self) -> Option<Error> {
         let mut damage = None;

@@ -119,7 +119,8 @@ fn added_bytes(
         if grown.insert(item).is_err() {
             limit_work(context, left_count * steps_per_failure)?;
         } else if grown.tables.len() > 2 * EXPANSIONS_MAX {
-            // Only tables of one size get so many. Each begins with a failure, and every later item searches it.
+            // Only a filter with EXPANSION 1 gets this many tables, and it adds them at a steady rate. Each new table
+            // costs one failed insertion, and one lookup for every later item.
             let added = (grown.tables.len() - tables_before) as u64 * count / (count - left_count + 1);
             limit_work(context, added * (steps_per_failure + count))?;
         }

@@ -25,7 +25,7 @@ pub(super) struct FileWatch {
     dir: PathBuf,
     lengths: BTreeMap<PathBuf, u64>,
     sled: Option<SledSigns>,
-    /// The last look has seen a foreign write to sled's files, which may have gone on.
+    /// The previous check saw another program write sled's files. It may not have finished, so verify them once more.
     was_sled_touched: bool,
 }
 
