@@ -267,13 +267,16 @@ fn a_value_that_would_exceed_the_maxmemory_of_the_source_is_not_dumped() {
 
 #[test]
 #[ignore = "needs Valkey"]
-fn a_mirror_with_swapped_addresses_deletes_nothing() {
+fn a_mirror_with_swapped_addresses_leaves_time_for_ctrl_c() {
     let (tool, cairn, valkey) = (Tool::new(), Server::start(&[]), Valkey::start(&[]));
     fill(&mut cairn.client(), &["SET trial 1"]);
     fill(&mut valkey.client(), &["SET order 1"]);
     let line = format!("import redis://127.0.0.1:{} --into 127.0.0.1:{} --mirror", cairn.port, valkey.port);
-    tool.fails(&line, &["is no Cairn server"]);
+    let mut import = Process::start(tool.command(&line), &tool.0.join("log"));
+    wait_for("the warning", || import.output().contains("is no Cairn server").then_some(()));
+    import.signal(Signal::INT);
+    assert!(!import.end().success());
     assert_eq!(valkey.client().run("KEYS *").elements(), [Value::bulk("order")]);
-    tool.does(&format!("{line} --force"), &[]);
+    tool.does(&line, &[]);
     assert_eq!(valkey.client().run("KEYS *").elements(), [Value::bulk("trial")]);
 }

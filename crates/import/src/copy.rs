@@ -60,7 +60,7 @@ pub struct CopyOptions {
     pub replaces: bool,
     /// Whether keys that only the target has are deleted.
     pub deletes_others: bool,
-    /// Whether keys are also deleted in a target that is no Cairn server.
+    /// Whether to skip the warning about a target that is no Cairn server.
     pub is_forced: bool,
     /// Whether the copy continues until Ctrl-C, even when nothing changes.
     pub follows: bool,
@@ -126,7 +126,7 @@ impl LiveCopy<'_> {
             checks::refuse_to_empty(&mut self.keys.writer.target)?;
         }
         if self.options.deletes_others && !self.options.is_forced {
-            checks::refuse_foreign_target(&mut self.keys.writer.target)?;
+            checks::warn_of_foreign_target(&mut self.keys.writer.target, self.options.is_dry_run)?;
         }
         if self.options.is_dry_run {
             if self.options.deletes_others {

@@ -1,6 +1,7 @@
 //! The checks before and after the copy of a running source.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use slot::Slot;
 
@@ -18,6 +19,8 @@ use crate::values::ValueCheck;
 
 /// The number of keys that are looked up in the target per batch.
 const KEYS_AT_ONCE: usize = 10_000;
+/// How long an operator has to read a warning, and to press Ctrl-C.
+const WARNING_SECONDS: u32 = 10;
 
 /// The key counts of the source and the target, by database.
 pub(super) type Counts = BTreeMap<u8, DatabaseCounts>;
@@ -130,17 +133,25 @@ pub(super) fn refuse_to_empty(target: &mut Target<'_>) -> Result<(), String> {
     ))
 }
 
-/// Fails if the target is a Redis or Valkey with keys. The operator has then probably swapped the two addresses.
-pub(super) fn refuse_foreign_target(target: &mut Target<'_>) -> Result<(), String> {
+/// Warns and waits for Ctrl-C if the target is a Redis or Valkey with keys. The operator may have swapped the addresses.
+pub(super) fn warn_of_foreign_target(target: &mut Target<'_>, is_dry_run: bool) -> Result<(), String> {
     let Some(info) = target.info()?.filter(|info| info.field("cairn_version").is_none()) else { return Ok(()) };
     if info.databases()?.is_empty() && target.key_count(0)? == 0 {
         return Ok(());
     }
-    Err(format!(
-        "the target {} is no Cairn server, and --mirror would overwrite or delete its keys. Check the order of the \
-         addresses; if it is right, add --force",
+    let environment = target.environment;
+    environment.print_status(&format!(
+        "WARNING: the target {} is no Cairn server, and --mirror overwrites or DELETES its keys. If the addresses are \
+         swapped, press Ctrl-C within {WARNING_SECONDS} seconds. --force skips this wait",
         target.endpoint.address
-    ))
+    ));
+    for _ in (0..WARNING_SECONDS).filter(|_| !is_dry_run) {
+        environment.pause(Duration::from_secs(1));
+        environment.check_interrupt()?;
+        // Keep the connection from becoming idle.
+        target.key_count(0)?;
+    }
+    Ok(())
 }
 
 /// Deletes the keys of the target that the source does not have.
