@@ -453,3 +453,20 @@ fn a_redis_8_cluster_is_imported_into_six_nodes_backed_up_destroyed_and_restored
     ];
     manual.assert_all_ran_but(&[&for_servers[..], &[("Start with the files of Redis", 0)]].concat());
 }
+
+#[test]
+fn an_expired_key_replaces_the_later_value() {
+    let (tool, server) = (Tool::new(), Server::start(&[]));
+    let client = &mut server.client();
+    fill(client, &["SET session good EX 3", "SET kept 1"]);
+    tool.does(&format!("backup backups --from {}", address(server.port)), &[]);
+    wait_for("the expiry", || (client.run("EXISTS session") == Value::Integer(0)).then_some(()));
+    fill(client, &["SET session bad"]);
+    let restore = format!("restore backups --into {}", address(server.port));
+    for harmless in ["--keep-existing", "--replace --dry-run", "--replace --slots 0"] {
+        tool.does(&format!("{restore} {harmless}"), &[]);
+        assert_eq!(client.run("GET session"), Value::bulk("bad"), "{harmless}");
+    }
+    tool.does(&format!("{restore} --replace"), &["deletes 1 of the target's keys"]);
+    assert_eq!(client.run("KEYS *").elements(), [Value::bulk("kept")]);
+}

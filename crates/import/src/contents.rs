@@ -60,7 +60,7 @@ impl<'a> Contents<'a> {
         environment: &'a dyn Environment,
     ) -> Result<Self, String> {
         let (counts, large, dropped) = Default::default();
-        let report = Report { modules, ..Report::default() };
+        let report = Report { modules, expired_keys: options.replaces.then(Vec::new), ..Report::default() };
         let mut contents = Self {
             parts: Vec::new(),
             used_slots: Vec::new(),
@@ -129,7 +129,7 @@ impl<'a> Contents<'a> {
         self.build_inventory(&functions, definitions)?;
         for key in frozen.keys() {
             if key.expires_at_ms.is_some_and(|expiry_ms| expiry_ms <= self.options.now_ms) {
-                self.report.expired += 1;
+                self.report.record_expired(database_number(key.database), key.key);
             } else {
                 self.count(database_number(key.database), key.key);
             }
@@ -177,6 +177,11 @@ impl<'a> Contents<'a> {
         (widest.len() * used > USED_SLOTS_EXPECTED * usize::from(SLOT_COUNT)).then(|| {
             format!("no key is in the slots {widest}: if the files come from a cluster, that of a master is missing")
         })
+    }
+
+    /// The expired keys in the imported slots, if existing keys are replaced.
+    pub(crate) fn expired_keys(&self) -> Vec<&KeyName> {
+        self.report.expired_keys.iter().flatten().filter(|(_, key)| self.is_in_slots(key)).collect()
     }
 
     fn is_in_slots(&self, key: &[u8]) -> bool {

@@ -13,6 +13,9 @@ use crate::batch::{Batch, Command};
 /// The database and the name of a key.
 pub(crate) type KeyName = (u8, Vec<u8>);
 
+/// The number of keys that are looked up in the target per batch.
+pub(crate) const KEYS_AT_ONCE: usize = 10_000;
+
 /// The clocks of two machines may differ by this much. A key that expires within this time may already be gone on one
 /// of them.
 pub(crate) const CLOCK_SKEW_MS: u64 = 2000;

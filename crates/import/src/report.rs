@@ -5,6 +5,7 @@ use std::fmt::{self, Write as _};
 
 use crate::error::SKIP_HINT;
 use crate::indexes::Indexes;
+use crate::key_command::KeyName;
 use crate::modules::LoadedModules;
 
 /// How many skipped keys a report names.
@@ -48,6 +49,8 @@ pub struct Report {
     pub keys: BTreeMap<u8, u64>,
     /// The number of keys that had already expired.
     pub expired: u64,
+    /// Their names, if the caller has asked for them.
+    pub(crate) expired_keys: Option<Vec<KeyName>>,
     /// The number of collections without elements.
     pub empty: u64,
     /// Keys that were left out because Cairn cannot load them, by database. `keys` does not count them.
@@ -110,6 +113,12 @@ impl Report {
         let name = SkippedKey::new(database, name, String::new()).name;
         let at = self.skipped_keys.iter().position(|key| key.database == database && key.name == name)?;
         Some(self.skipped_keys.remove(at).reason)
+    }
+
+    /// Counts a key that had already expired.
+    pub(crate) fn record_expired(&mut self, database: u8, key: &[u8]) {
+        self.expired += 1;
+        self.expired_keys.iter_mut().for_each(|names| names.push((database, key.to_vec())));
     }
 
     /// What was left out, and why: one line for each skipped key, and one for each other reason.

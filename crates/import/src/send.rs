@@ -11,12 +11,13 @@ use std::collections::BTreeMap;
 use search::Catalog;
 use slot::{Slot, SlotSet};
 
+use crate::batch::Batch;
 use crate::contents::Contents;
 use crate::definitions::Definitions;
 use crate::environment::Environment;
 use crate::files::discovery::FileSet;
 use crate::files::source::SourceOptions;
-use crate::key_command::{Effect, KeyName, created, effect, expiry_ms, may_have_expired, show_key};
+use crate::key_command::{Effect, KEYS_AT_ONCE, KeyName, created, effect, expiry_ms, may_have_expired, show_key};
 use crate::remote::layout::Endpoint;
 use crate::remote::leftovers;
 use crate::remote::target::Target;
@@ -89,6 +90,7 @@ pub fn send(
     let surplus_users =
         (!adds_to_target).then(|| definitions.warn_of_surplus_users(&mut writer.target, options.users)).flatten();
     let mut uncompared = None;
+    let mut expired = None;
     let sent = check(&contents, &mut definitions, &mut writer, first_slot, options).and_then(|mut databases| {
         let catalogs = (definitions.indexes.catalog(), &Catalog::default());
         let indexes = index_transfer::plan(&mut writer.target, catalogs, existing, &mut definitions.left_out)?;
@@ -99,6 +101,7 @@ pub fn send(
             &mut definitions.left_out,
         )?;
         leftovers::remove(&mut writer, options.is_dry_run)?;
+        expired = delete_expired(&contents, &mut writer, options.is_dry_run)?;
         if !options.is_dry_run {
             writer.has_begun |= !modules.is_empty();
             module_transfer::write(&mut writer.target, &modules)?;
@@ -122,6 +125,7 @@ pub fn send(
             .chain(definitions.default_user_warning())
             .chain(surplus_users)
             .chain(uncompared)
+            .chain(expired)
             .collect(),
         report: contents.report,
         left_out: definitions.not_copied(),
@@ -161,6 +165,29 @@ fn check(
         }
     }
     Ok(databases)
+}
+
+/// Deletes the keys of the target that an expired key replaces, as `RESTORE REPLACE` does. Returns a warning if there
+/// are any.
+fn delete_expired(
+    contents: &Contents<'_>,
+    writer: &mut Writer<'_>,
+    is_dry_run: bool,
+) -> Result<Option<String>, String> {
+    let mut count = 0;
+    for names in contents.expired_keys().chunks(KEYS_AT_ONCE) {
+        let mut deletions = Batch::default();
+        for ((database, key), exists) in names.iter().zip(writer.target.has_keys(names.iter().copied())?) {
+            if exists {
+                count += 1;
+                deletions.push(*database, 0, [b"DEL", &key[..]]);
+            }
+        }
+        if !is_dry_run {
+            writer.write(&deletions)?;
+        }
+    }
+    Ok((count > 0).then(|| format!("--replace deletes {count} of the target's keys, whose copies have expired")))
 }
 
 fn write(

@@ -9,7 +9,7 @@ use super::failover::CHAIN_MAX;
 use super::keys::{KeyCopier, unsupported_type};
 use super::origin::Origin;
 use crate::batch::Batch;
-use crate::key_command::{KeyName, may_have_expired, show_key};
+use crate::key_command::{KEYS_AT_ONCE, KeyName, may_have_expired, show_key};
 use crate::remote::info::InfoFields;
 use crate::remote::target::Target;
 use crate::remote::writer::{Conflicts, ExistingKeyPolicy};
@@ -17,8 +17,6 @@ use crate::send::lacks;
 use crate::summary::DatabaseCounts;
 use crate::values::ValueCheck;
 
-/// The number of keys that are looked up in the target per batch.
-const KEYS_AT_ONCE: usize = 10_000;
 /// How long an operator has to read a warning, and to press Ctrl-C.
 const WARNING_SECONDS: u32 = 10;
 

@@ -247,7 +247,7 @@ fn push(
     if key.value.part.is_first() {
         *leaves_out = options.drops(key.expires_at_ms);
         if *leaves_out {
-            report.expired += 1;
+            report.record_expired(database, key.key);
         } else {
             *report.keys.entry(database).or_default() += 1;
         }
