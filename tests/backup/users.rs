@@ -102,3 +102,17 @@ fn a_restore_names_or_deletes_a_user_that_the_target_still_has() {
     tool.does(&mirror, &["deletes these users of the target: fired"]);
     assert!(target.client().run("AUTH fired his").is_error("WRONGPASS"));
 }
+
+#[test]
+fn the_requirepass_of_the_named_node_is_backed_up_although_others_have_none() {
+    let (tool, nodes) = (Tool::new(), Nodes::create(3, 0));
+    for (at, node) in nodes.list.iter().enumerate() {
+        let mut client = node.client();
+        fill(&mut client, &["CONFIG SET requirepass secret", "AUTH secret"]);
+        tool.does(&format!("backup backups{at} --from redis://default:secret@{}", address(node.port)), &[]);
+        tool.does(&format!("restore backups{at} --files out{at}"), &[]);
+        let users = fs::read_to_string(tool.0.join(&format!("out{at}/users.acl"))).expect("it is restored");
+        assert!(!users.contains("nopass"), "{users}");
+        assert_eq!(client.call(&[b"CONFIG", b"SET", b"requirepass", b""]), Value::ok());
+    }
+}

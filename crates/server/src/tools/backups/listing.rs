@@ -1,5 +1,6 @@
 //! What the source of a backup says about its shards, its users and its history.
 
+use node::config::Users;
 use raft::GroupId;
 
 /// A shard, as the source lists it.
@@ -23,6 +24,11 @@ pub(super) struct ShardListing {
 }
 
 impl ShardListing {
+    /// Whether the user `default` needs a password.
+    pub(super) fn has_password(&self) -> bool {
+        Users::stored(&self.users).is_ok_and(|users| !users.default_user().needs_no_password())
+    }
+
     /// Whether this has one of the earlier shards, or a shard that a recovery or a promotion has made of one.
     pub(super) fn continues(&self, earlier: &[Shard]) -> bool {
         let groups = |shards: &[Shard]| -> Vec<GroupId> {

@@ -64,6 +64,8 @@ pub(super) struct Source<'a> {
     listed: Vec<Shard>,
     /// The address that has answered with that listing. It may differ from the one that the node announces.
     listed_by: String,
+    /// The last node that has listed a password for `default`.
+    protected_node: Option<String>,
     /// The ids of the shards whose leader has timed out. Requests do not wait for these again.
     leaderless: BTreeSet<String>,
     /// When the server of `--from` was first found to have unrelated data, by the monotonic clock.
@@ -144,6 +146,7 @@ impl<'a> Source<'a> {
             leaders: BTreeMap::new(),
             listed: Vec::new(),
             listed_by: String::new(),
+            protected_node: None,
             leaderless: BTreeSet::new(),
             displaced_since_ns: None,
             discarded_ms: 0,
@@ -202,6 +205,7 @@ impl<'a> Source<'a> {
 
     /// Makes a node's listing the current one, and completes it.
     fn adopt(&mut self, address: &str, mut listed: ShardListing) -> Result<ShardListing, CopyError> {
+        self.prefer_password(address, &mut listed);
         // Ask AFTER the listing, so that the listed users are not newer than their time.
         listed.history = self.ask_history(address)?;
         let discarded_ms = listed.history.as_ref().map_or(0, |history| history.discarded_ms);
@@ -211,6 +215,20 @@ impl<'a> Source<'a> {
         self.listed.clone_from(&listed.shards);
         self.leaders.retain(|id, _| listed.shards.iter().any(|shard| shard.id == *id));
         Ok(listed)
+    }
+
+    /// Each node has its own `requirepass`. While an earlier node still has one, its users replace those without.
+    fn prefer_password(&mut self, address: &str, listed: &mut ShardListing) {
+        if listed.has_password() {
+            self.protected_node = Some(address.to_owned());
+        } else if let Some(other) = self.protected_node.take().filter(|other| other != address)
+            && let Ok(reply) = self.call(&other, &[b"SHARDCOPY", b"LIST"])
+            && let Some(theirs) = read_listed(&reply).filter(ShardListing::has_password)
+            && theirs.continues(&listed.shards)
+        {
+            listed.users = theirs.users;
+            self.protected_node = Some(other);
+        }
     }
 
     /// The error while the named server has unrelated data and no other node answers. It is fatal after the timeout.
