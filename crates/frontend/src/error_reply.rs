@@ -10,9 +10,6 @@ use shard::{DEMOTED, FUNCTIONS_CHANGED, MASTERDOWN, NOREPLICAS, UNCERTAIN};
 /// The reply to a command that needs data which the node is still loading.
 pub(crate) const LOADING: &str = "LOADING Redis is loading the dataset in memory";
 
-/// The reply to a command while a script has been running for too long.
-pub(crate) const BUSY: &str = "BUSY Valkey is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";
-
 /// Why a server serves no data after `rival` has superseded it. The text has no error code.
 pub(crate) fn superseded(rival: &control::Rival) -> String {
     format!(

@@ -51,7 +51,6 @@ use std::sync::Arc;
 use shard::{Replica, Tally};
 
 use crate::client::registry::{ChangeSource, Client};
-pub(crate) use crate::error_reply::BUSY;
 use crate::pubsub::Subscriptions;
 use crate::service::Service;
 

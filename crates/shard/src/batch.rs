@@ -19,6 +19,7 @@
 pub(crate) mod outcome;
 mod placing;
 mod staged;
+mod withdrawal;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

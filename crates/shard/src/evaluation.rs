@@ -101,6 +101,7 @@ fn evaluate_in(
     let (runs, ops) = sealed.owner.with_batch(|batch| (batch.runs_to_evaluate().to_vec(), batch.ops.clone()))?;
     let mut ranges = ArgumentRanges::default();
     let (header, mut reader) = Reader::open(&sealed.payload, &mut ranges).expect(STAGED);
+    let items_end = entry::HEADER_BYTES + reader.rest().len();
     last_accepted.accept(sealed.term, header.sequence).then_some(())?;
     let interest = shard.interest();
     let data = shard.data.blocking().read();
@@ -140,7 +141,8 @@ fn evaluate_in(
     };
     evaluation.evaluate_runs(&mut reader, &runs, &ops)?;
     let Evaluation { mut entry, outcomes, overlay, .. } = evaluation;
-    entry.extend_from_slice(reader.rest());
+    // Ask the batch for the remaining items, because steps may have been withdrawn from it during a slow script.
+    sealed.owner.with_batch(|batch| entry.extend_from_slice(batch.items_from(items_end - reader.rest().len())))?;
     let removed_bytes = overlay.removed_bytes;
     if is_dry_run {
         entry::seal(&mut entry, header);

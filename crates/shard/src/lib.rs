@@ -111,8 +111,8 @@ pub use sealer::seal_batches;
 pub use search::{Catalog, IndexStats};
 pub use shard::key_waiters::PlaceInLine;
 pub use shard::refusals::{
-    DIFFERS, MASTERDOWN, MISCONF, NO_SWAPDB, NODE_OOM, NOREPLICAS, OOM, READONLY, TOO_LARGE, UNCERTAIN, WriteRefusal,
-    exec_abort,
+    BUSY, DIFFERS, MASTERDOWN, MISCONF, NO_SWAPDB, NODE_OOM, NOREPLICAS, OOM, READONLY, TOO_LARGE, UNCERTAIN,
+    WriteRefusal, exec_abort,
 };
 pub use shard::reply_limit::{REPLY_BYTES_MIN, REPLY_DROPPED};
 pub use shard::{

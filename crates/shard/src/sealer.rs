@@ -56,6 +56,7 @@ pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, g
         if tick {
             ticked = Instant::now();
             replica.shard.give_up_overdue(now_ns, replica.leads() && replica.holds_lease(now_ns));
+            replica.shard.maybe_withdraw_steps(now_ns);
             lease::check(&replica, now_ns);
             replica.shard.retry();
             replica.shard.retry_lock_waiters();

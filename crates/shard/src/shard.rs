@@ -270,6 +270,9 @@ impl Shard {
         if !self.limits.disk.fits_log(staged.item_bytes()) {
             return AddOutcome::Refused(WriteRefusal::TooLongForDisk);
         }
+        if self.is_too_busy_for(staged) {
+            return AddOutcome::Refused(WriteRefusal::Busy);
+        }
         let is_held = || self.held_slots.is_any() && staged.is_about(|slot| self.held_slots.holds(slot));
         if !open.batch.has_capacity(staged) || is_held() {
             return AddOutcome::Full;

@@ -1,5 +1,6 @@
 //! The limits of the proxy that need several clients or much time. The servers have capped memory.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::stated::{GIB, capped_cluster, cluster_of, send};
@@ -184,6 +185,42 @@ fn an_endless_script_locks_no_keys_of_other_shards() {
     assert_eq!(client.run("SCRIPT KILL"), Value::ok());
     assert!(stuck.reply().expect("a reply").is_error("ERR Script killed"));
     assert_eq!(client.run("MSET a 4 b 4"), Value::ok());
+}
+
+#[test]
+fn transactions_that_commit_as_an_endless_script_begins_unlock_other_shards() {
+    const WRITER_COUNT: i64 = 24;
+    let cluster = capped_cluster(6 * GIB);
+    let port = cluster.proxy_port(0);
+    let connect = || Client::connect(port);
+    let (mut stuck, mut client) = (connect(), connect());
+    let is_over = AtomicBool::new(false);
+    let write = |number: i64| {
+        // The shard with the longer key decides the transaction.
+        let keys = [format!("{{a}}{number}{}", ["", "___"][number as usize % 2]), format!("{{b}}{number}_")];
+        let mut writer = connect();
+        let mut written = 0;
+        while !is_over.load(Ordering::Relaxed) {
+            let reply = writer.run(&format!("MSET {} {next} {} {next}", keys[0], keys[1], next = written + 1));
+            assert!(reply == Value::ok() || reply.is_error("BUSY"), "{reply:?}");
+            is_over.fetch_or(reply != Value::ok(), Ordering::Relaxed);
+            written += u32::from(reply == Value::ok());
+        }
+        (keys, written.to_string())
+    };
+    std::thread::scope(|scope| {
+        let writers: Vec<_> = (0..WRITER_COUNT).map(|number| scope.spawn(move || write(number))).collect();
+        wait_for("all writers", || (client.run("DBSIZE") == Value::Integer(2 * WRITER_COUNT)).then_some(()));
+        let endless = b"redis.call('set', KEYS[1], 2) while true do end";
+        stuck.send(&wire::encode(&[b"EVAL", endless, b"1", b"a"])).expect("the server reads");
+        wait_for("a refusal", || is_over.load(Ordering::Relaxed).then_some(()));
+        (0..WRITER_COUNT)
+            .for_each(|number| assert_eq!(client.run(&format!("PERSIST {{b}}{number}_")), Value::Integer(0)));
+        assert_eq!(client.run("SCRIPT KILL"), Value::ok());
+        for (keys, written) in writers.into_iter().map(|writer| writer.join().expect("it has its replies")) {
+            keys.iter().for_each(|key| assert_eq!(client.run(&format!("GET {key}")), Value::bulk(&written)));
+        }
+    });
 }
 
 #[test]

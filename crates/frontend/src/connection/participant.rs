@@ -12,7 +12,7 @@ use platform::tasks::{self, LocalFuture};
 use proxy::transaction::step::{AttemptId, RunReply, RunStep, Step, UNSUPPORTED, WATCH_FAILED};
 use resp::{ArgumentRanges, Reply};
 use shard::{
-    Admission, Claim, ClaimState, Data, KeyRefusal, KeySet, LOCKED, LogStep, MISCONF, Marker, MemoryReservation,
+    Admission, BUSY, Claim, ClaimState, Data, KeyRefusal, KeySet, LOCKED, LogStep, MISCONF, Marker, MemoryReservation,
     NODE_OOM, Part, PlaceInLine, Replica, RequestState, Shard, TRANSACTIONS_FORMAT, TransactionId, TransitClaim,
     WaiterClaim, Workspace,
 };
@@ -20,7 +20,6 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Connection, SHARD_TIMEOUT};
-use crate::error_reply::BUSY;
 use crate::replication::good_replicas::GoodReplicas;
 use crate::service::Service;
 use crate::session::{is_behind_script, is_busy_for_long, too_few_replicas};
@@ -32,8 +31,6 @@ const RESERVE_FOR: Duration = Duration::from_millis(400);
 const TIME_BEHIND_MAX_MS: u64 = 25;
 /// How long a woken client stays first in its line, unless its transaction ends sooner.
 const FIRST_IN_LINE_FOR: Duration = Duration::from_millis(250);
-/// How long a transaction with locks on other shards waits for a script, whatever `busy-reply-threshold` says.
-const SCRIPT_WAIT_MAX: Duration = Duration::from_secs(5);
 const SCRIPT_POLL_EVERY: Duration = Duration::from_millis(5);
 /// A workspace may grow by this much without any headroom, so that scripts with `allow-oom` can run.
 const GROWTH_BYTES_MIN: u64 = 1 << 20;
@@ -223,14 +220,8 @@ impl Connection {
         let _memory = admit(&node, &replica, &part, bytes, grown_bytes, checks_memory).await?;
         // Reserve the keys until apply has locked them, so that no command is sealed behind the step.
         let (lease, keys) = (Duration::from_millis(attempt.lease_ms), part.keys());
-        let has_all_keys = keys == KeySet::All;
         let _reserved =
             shard.transactions.lock_queue.try_reserve(keys, lease, reservation.as_ref()).ok_or(Failure::Conflict)?;
-        // A staged step cannot be withdrawn. Behind an endless script, it would keep the keys of other shards locked.
-        if has_all_keys {
-            shard.drain_writes().await;
-        }
-        timeout(SCRIPT_WAIT_MAX, await_script_end(&node, &replica)).await.unwrap_or(Err(Failure::Error(BUSY)))?;
         if shard.held_slots.is_any() && part.uses_slot(|slot| shard.held_slots.holds(slot)) {
             return Err(Failure::NotHere);
         }

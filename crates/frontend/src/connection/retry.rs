@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft::Clock;
-use shard::MASTERDOWN;
+use shard::{BUSY, MASTERDOWN};
 
 use super::{Connection, SHARD_TIMEOUT};
 use crate::error_reply::LOADING;
-use crate::session::{BUSY, Barrier, is_busy_for_long};
+use crate::session::{Barrier, is_busy_for_long};
 
 /// The pause before a leader retries a read barrier that has failed, perhaps because of a leader transfer.
 const CONFIRM_AGAIN_AFTER: Duration = Duration::from_millis(5);

@@ -25,7 +25,7 @@ use keyspace::Context;
 use raft::Clock;
 use resp::{Arguments, ErrorLine, Reply};
 use shard::{
-    CallLog, Data, Halt, Marker, Obstacle, PubSubMessage, ReadCall, ReadCallback, ReadOutcome, ReadStop, Replica,
+    BUSY, CallLog, Data, Halt, Marker, Obstacle, PubSubMessage, ReadCall, ReadCallback, ReadOutcome, ReadStop, Replica,
     ResolvedScript, ScriptHash, ScriptScope, ScriptView, Shortage, show_hash,
 };
 
@@ -287,7 +287,7 @@ impl Session {
             && data.scripts.functions.libraries.function(call.name).is_some_and(|(library, _)| library.has_variables);
         // Behind a slow script, -BUSY is better than the initial values of the variables.
         let needs_entry = uses_variables || has_written && !found.only_reads(run);
-        if can_write && needs_entry || uses_variables && refusal == Some(super::BUSY) {
+        if can_write && needs_entry || uses_variables && refusal == Some(BUSY) {
             return RunsIn::Entry(retained.filter(|_| run.by == ScriptName::Body));
         }
         RunsIn::Here { refusal, remember: can_write && !is_known }

@@ -7,15 +7,23 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use raft::{ProposalOwner, Rejection};
 
+use super::refusals::BUSY;
 use super::{BatchOwner, OutstandingBatch, Sealed, ServingState, Shard, WriteRefusal};
 use crate::batch::outcome::Outcome;
+use crate::batch::{Batch, Staged};
+use crate::inbox::Delivery;
 use crate::scripts::running::RunningScript;
+
+/// How long a script may delay a transaction that has locked keys on other shards.
+const STEP_WAIT_MAX_NS: u64 = 5_000_000_000;
 
 /// The slow script that a leader evaluates.
 #[derive(Default)]
 pub(super) struct EvaluatedScript {
     /// Spares every write the lock.
     is_any: AtomicBool,
+    /// The script has run for [`STEP_WAIT_MAX_NS`].
+    is_overdue: AtomicBool,
     script: Mutex<Option<Arc<RunningScript>>>,
 }
 
@@ -33,13 +41,44 @@ pub(crate) struct Evaluated {
 impl Shard {
     /// The slow script that this leader evaluates. Writes wait for it, and reads do not.
     pub fn evaluated_script(&self) -> Option<Arc<RunningScript>> {
-        let EvaluatedScript { is_any, script } = &self.batches.evaluated_script;
+        let EvaluatedScript { is_any, script, .. } = &self.batches.evaluated_script;
         is_any.load(Ordering::Relaxed).then(|| script.lock().clone())?
     }
 
     pub(crate) fn set_evaluated_script(&self, script: Option<Arc<RunningScript>>) {
         self.batches.evaluated_script.is_any.store(script.is_some(), Ordering::Relaxed);
         *self.batches.evaluated_script.script.lock() = script;
+        self.batches.evaluated_script.is_overdue.store(false, Ordering::Relaxed);
+    }
+
+    /// Refuses the steps of transactions that wait for an overdue script. The sealer calls this periodically.
+    pub(crate) fn maybe_withdraw_steps(&self, now_ns: u64) {
+        // While this lock is held, the script cannot end, so the sealed batch is not proposed.
+        let script = self.batches.evaluated_script.script.lock();
+        if script.as_ref().is_none_or(|script| now_ns < script.since_ns + STEP_WAIT_MAX_NS)
+            || self.batches.evaluated_script.is_overdue.swap(true, Ordering::Relaxed)
+        {
+            return;
+        }
+        let mut open = self.batches.open.lock();
+        let mut routes = open.batch.withdraw_steps();
+        routes.extend(open.held.iter_mut().flat_map(Batch::withdraw_steps));
+        // All earlier batches have their replies before an evaluation begins.
+        if let Some(ticket) = open.tickets.back().filter(|_| open.is_evaluating) {
+            routes.extend(ticket.batch.lock().iter_mut().flat_map(Batch::withdraw_steps));
+        }
+        drop((open, script));
+        for route in routes {
+            let bytes = format!("-{BUSY}\r\n").into_bytes();
+            let delivery = Delivery { parts: vec![(route, bytes.len())], bytes, ..Delivery::default() };
+            self.batches.inboxes[usize::from(route.io)].deliver(delivery);
+        }
+        self.batches.capacity_freed.notify_waiters();
+    }
+
+    /// Whether a step comes after [`Self::maybe_withdraw_steps`] has refused the others. Hold the lock of the open batch.
+    pub(super) fn is_too_busy_for(&self, staged: &Staged) -> bool {
+        self.batches.evaluated_script.is_overdue.load(Ordering::Relaxed) && staged.is_withdrawable()
     }
 
     /// Whether this replica still wants to propose what it evaluates.

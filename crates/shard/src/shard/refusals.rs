@@ -20,6 +20,8 @@ pub(crate) const STALLED: &str = "MISCONF The disk that holds the data directory
 /// The reply to a read on a replica that differs from the others.
 pub const DIFFERS: &str =
     "MASTERDOWN This replica differs from its master and serves no data: see `cairn-admin status`.";
+/// The reply to a command while a script has been running for too long.
+pub const BUSY: &str = "BUSY Valkey is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";
 /// The reply to SWAPDB in a cluster, where the shards could not all swap atomically.
 pub const NO_SWAPDB: &str = "ERR SWAPDB is not allowed in cluster mode";
 /// The reply to a write while no leader is known.
@@ -47,6 +49,8 @@ pub enum WriteRefusal {
     SlotNotServed,
     /// A key is locked by a transaction across shards, whose outcome stays unknown.
     Locked,
+    /// A script has run for too long.
+    Busy,
 }
 
 impl WriteRefusal {
@@ -67,6 +71,7 @@ impl WriteRefusal {
             }
             Self::SlotNotServed => commands::NOT_SERVED,
             Self::Locked => crate::LOCKED,
+            Self::Busy => BUSY,
         }
     }
 }

@@ -128,7 +128,7 @@ impl Role {
             // Another attempt would not make the command shorter.
             WriteRefusal::TooLongForDisk => reply.error(why.error()),
             // The command has already waited as long as a proxy would.
-            WriteRefusal::Locked => reply.error(why.error()),
+            WriteRefusal::Locked | WriteRefusal::Busy => reply.error(why.error()),
             WriteRefusal::DiskFull | WriteRefusal::DirectoryMoved | WriteRefusal::Stalled if route.is_backend => {
                 Marker::NotRun(why.error().as_bytes()).write(reply);
             }

@@ -42,6 +42,13 @@ pub enum LogStep {
     CacheScript(Bytes),
 }
 
+impl LogStep {
+    /// Whether an encoded step is [`Self::Prepare`] or [`Self::Commit`].
+    pub(crate) const fn has_part(encoded: &[u8]) -> bool {
+        matches!(encoded, [0 | 1, ..])
+    }
+}
+
 impl Field for LogStep {
     fn put(&self, out: &mut Vec<u8>) {
         match self {

@@ -134,7 +134,7 @@ impl Session {
         if !is_busy_for_long(&self.node, &self.replica) {
             return Next::LongScript;
         }
-        exchange.reply.error(crate::session::BUSY);
+        exchange.reply.error(shard::BUSY);
         Next::Command
     }
 

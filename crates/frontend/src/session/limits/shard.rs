@@ -3,10 +3,9 @@
 use commands::{Flags, Spec};
 use raft::Clock;
 use resp::Arguments;
-use shard::{COMMAND_BYTES_MAX, MISCONF, Replica, WriteRefusal};
+use shard::{BUSY, COMMAND_BYTES_MAX, MISCONF, Replica, WriteRefusal};
 
 use crate::service::Service;
-use crate::session::BUSY;
 
 /// Whether a read may have a side effect that must be stored through the log, such as PFCOUNT's cached estimate or the
 /// deletion of an expired key.

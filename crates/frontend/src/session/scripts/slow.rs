@@ -9,8 +9,8 @@ use keyspace::{Event, Keyspace};
 use raft::Clock;
 use resp::{ArgumentRanges, Protocol, Reply};
 use shard::{
-    Caller, Fence, Halt, LOCKED, Marker, Obstacle, ReadCall, ReadOutcome, ReadStop, ResolvedScript, RunningScript,
-    ScriptScope, ScriptView, Scripts, Shard, TransactionTable, WriteRefusal,
+    BUSY, Caller, Fence, Halt, LOCKED, Marker, Obstacle, ReadCall, ReadOutcome, ReadStop, ResolvedScript,
+    RunningScript, ScriptScope, ScriptView, Scripts, Shard, TransactionTable, WriteRefusal,
 };
 use tokio::sync::oneshot;
 
@@ -19,7 +19,7 @@ use crate::notifier::only_misses;
 use crate::service::Service;
 use crate::session::pubsub::publish_all;
 use crate::session::tracking::reads::ReadRecorder;
-use crate::session::{BUSY, Exchange, Next, Session};
+use crate::session::{Exchange, Next, Session};
 
 /// The most scripts that run on threads of their own. Further slow scripts are refused.
 const RUNNING_MAX: usize = 16;

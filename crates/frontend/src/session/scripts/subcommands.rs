@@ -2,14 +2,14 @@
 
 use commands::{ScriptCommand, Spec};
 use resp::{Arguments, Reply};
-use shard::{NO_SCRIPT, Replica};
+use shard::{BUSY, NO_SCRIPT, Replica};
 
 use super::functions::about_functions;
 use super::on_replica::{has_replica_script, is_on_replica, load_on_replica};
 use super::{check_flush, refuse};
 use crate::client::registry::Client;
 use crate::service::Service;
-use crate::session::{BUSY, Exchange, Next, ReadAccess, Session};
+use crate::session::{Exchange, Next, ReadAccess, Session};
 
 const BUSY_WITH_FUNCTION: &str =
     "BUSY Valkey is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.";
