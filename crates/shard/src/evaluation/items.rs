@@ -69,6 +69,7 @@ impl Evaluation<'_> {
         let (head, arguments) = reader.command().expect(STAGED);
         commands::resolve(arguments).is_ok_and(|spec| match spec.handler {
             Handler::Write(_) => {
+                self.shard.applied.progress.record_command(spec.name, Some(self.client.route.client));
                 self.admission() == Admission::Yes
                     && !self.has_further_cost(spec, arguments)
                     && !commands::grows_slightly(spec)
