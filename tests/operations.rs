@@ -11,5 +11,6 @@ mod limits;
 mod memory;
 pub(crate) mod metrics;
 mod misplaced_data;
+mod next_start;
 mod slow_commands;
 mod startup;

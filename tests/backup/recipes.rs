@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use crate::backup::server_flags::moment;
+use crate::backup::tool::Tool;
 use crate::harness::load::Load;
 use crate::harness::manual::{Manual, Place};
 use crate::harness::nodes::{address, parse, redis_cli_cluster};

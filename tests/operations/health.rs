@@ -28,7 +28,7 @@ fn trio() -> (Trio, Admin) {
     (trio, admin)
 }
 
-fn alone(flags: &str) -> (Server, Admin) {
+pub(super) fn alone(flags: &str) -> (Server, Admin) {
     let flags = format!("--admin-port {} --http-port {} --enable-debug-command yes {flags}", free_port(), free_port());
     let server = Server::start(&flags.split_whitespace().collect::<Vec<_>>());
     let admin = Admin::of([&server]);
@@ -352,30 +352,6 @@ fn refused_writes_and_a_refused_login_are_problems() {
     let master = Server::start_with_password("secret", &[]);
     assert_eq!(server.client().run(&format!("REPLICAOF 127.0.0.1 {}", master.port)), Value::ok());
     admin.await_status(5, &format!("cannot replicate from {}", address(master.port)));
-}
-
-#[test]
-fn an_aclfile_that_would_stop_the_next_start_is_a_problem() {
-    let files = Directory::new();
-    let path = files.join("users.acl");
-    fs::write(&path, "user ann on +get\n").unwrap();
-    let (server, admin) = alone(&format!("--aclfile {}", path.display()));
-    admin.says("status", 0, "OK");
-    fs::write(&path, "user ann on +nosuch\n").unwrap();
-    admin.says("status", 5, "its aclfile does not load");
-    assert_eq!(server.client().run("ACL SAVE"), Value::ok());
-    admin.says("status", 0, "OK");
-}
-
-#[test]
-fn a_missing_directory_that_would_stop_the_next_start_is_a_problem() {
-    let logs = Directory::new();
-    let (_server, admin) = alone(&format!("--logfile {}", logs.join("cairn.log").display()));
-    admin.says("status", 0, "OK");
-    fs::remove_dir_all(logs.path()).unwrap();
-    admin.says("status", 5, "the directory of its logfile is missing");
-    fs::create_dir(logs.path()).unwrap();
-    admin.says("status", 0, "OK");
 }
 
 #[test]

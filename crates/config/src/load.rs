@@ -134,6 +134,15 @@ impl LoadError {
         Self { origin: Origin::Flags, line: flag.to_owned(), reason }
     }
 
+    /// Where the error is. It quotes no value, so every operator may see it.
+    pub fn location(&self) -> String {
+        match &self.origin {
+            Origin::File { path, line } => format!("{}, line {line}", path.display()),
+            Origin::Unreadable => self.reason.clone(),
+            Origin::Variable(_) | Origin::Flags | Origin::Defaults => "its directives do not fit together".to_owned(),
+        }
+    }
+
     /// The error as a single line.
     pub(super) fn short(&self) -> String {
         match &self.origin {

@@ -66,6 +66,8 @@ pub struct System {
     pub connect: Connect,
     /// The TLS certificates of the process, for INFO.
     pub certificates: Certificates,
+    /// Reads the configuration as the next start would. The error says why that start would not serve the data.
+    pub check_configuration: fn(&Config) -> Result<(), String>,
 }
 
 /// The client-side state of a node that is starting. The node's replicas get handles to parts of it.
@@ -197,7 +199,7 @@ impl Frontend {
         run_id: String,
         system: System,
     ) -> io::Result<Self> {
-        let System { cpu_times, create_file, read_file, connect, certificates } = system;
+        let System { cpu_times, create_file, read_file, connect, certificates, check_configuration } = system;
         setup.responder.connect(&control);
         let Setup { config, inboxes, notifier, clients, stats, acl_log, routing_table, memory, audit, backend, .. } =
             setup;
@@ -221,6 +223,7 @@ impl Frontend {
                 memory,
                 cpu_times,
                 certificates,
+                check_configuration,
                 connect,
             },
             shutdown: Shutdown::default(),

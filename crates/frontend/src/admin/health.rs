@@ -60,20 +60,31 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         found.extend(sentinels::problems(node));
     }
     found.extend(of_tls_files(node));
-    if !node.config.current().aclfile.is_empty() && node.config.read_users().is_err() {
-        let text = "could not start again, because its aclfile does not load".to_owned();
-        found.push(problem("member", text, "repair the file; ACL LOAD names the line, and ACL SAVE writes it anew"));
-    }
-    if let Some(directive) = node.config.missing_directory() {
-        let text = format!("could not start again, because the directory of its {directive} is missing");
-        found.push(problem("member", text, "create that directory, or mount its volume"));
-    }
+    found.extend(of_next_start(node));
     if certificate_seconds(node) == Some(0) {
         let advice = "renew it: new TLS connections fail. `INFO tls` there shows which one";
         let expired = problem("certificate", "has an expired certificate".to_owned(), advice);
         found.push(Problem { is_outage: true, allows_restart: true, ..expired });
     }
     found
+}
+
+fn of_next_start(node: &Service) -> Option<Problem> {
+    let (why, advice) = if !node.config.current().aclfile.is_empty() && node.config.read_users().is_err() {
+        (
+            "its aclfile does not load".to_owned(),
+            "repair the file; ACL LOAD names the line, and ACL SAVE writes it anew",
+        )
+    } else if let Some(directive) = node.config.missing_directory() {
+        (format!("the directory of its {directive} is missing"), "create that directory, or mount its volume")
+    } else {
+        let why = (node.process.check_configuration)(&node.config).err()?;
+        (
+            format!("of its configuration: {why}"),
+            "repair the file; `cairn-server --check-config FILE` explains an error",
+        )
+    };
+    Some(problem("member", format!("could not start again, because {why}"), advice))
 }
 
 fn of_rival(node: &Service) -> Option<Problem> {

@@ -1,5 +1,6 @@
 //! The process as INFO describes it: its run id, its uptime, its CPU time, its memory and its certificates.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +30,7 @@ pub(crate) struct Process {
     pub(crate) memory: Arc<ProcessMemory>,
     pub(crate) cpu_times: fn() -> Option<CpuTimes>,
     pub(crate) certificates: Certificates,
+    pub(crate) check_configuration: fn(&config::Config) -> io::Result<()>,
     /// Connects to other servers, for MIGRATE and REPLICAOF.
     pub(crate) connect: Connect,
 }
