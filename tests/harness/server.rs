@@ -30,6 +30,8 @@ pub(crate) const POWER_CUT: &str = "cairn-server that loses its power";
 
 /// The normal server under `ulimit -v` of 768 MiB.
 pub(crate) const UNDER_ADDRESS_LIMIT: &str = "cairn-server under an address limit";
+/// The normal server under `ulimit -f` of 64 MiB.
+pub(crate) const UNDER_FILE_LIMIT: &str = "cairn-server under a limit on files";
 /// The normal server under `ulimit -d` of 1 GiB. Its allocator then unmaps what it frees, so a later cap is exact.
 pub(crate) const UNDER_RLIMIT: &str = "cairn-server under an rlimit";
 /// The same with 256 MiB.
@@ -293,6 +295,7 @@ pub(crate) fn command(program: &str, port: u16, directory: &Directory, arguments
         CAIRN | POWER_CUT => Command::new(CAIRN),
         UNDER_RLIMIT => under("-d 1048576"),
         UNDER_SMALL_RLIMIT => under("-d 262144"),
+        UNDER_FILE_LIMIT => under("-f 131072"),
         UNDER_ADDRESS_LIMIT => under("-v 786432"),
         _ => outside_program(program),
     };

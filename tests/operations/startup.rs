@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::harness::server::{CAIRN, Process, free_port};
+use crate::harness::server::{CAIRN, Process, UNDER_FILE_LIMIT, free_port};
 use crate::harness::{Directory, Server, Value, wait_for};
 
 #[test]
@@ -64,6 +64,18 @@ fn the_applied_index_counts_a_write_as_soon_as_it_is_answered() {
         assert!(applied > before, "{applied} after {before}");
         before = applied;
     }
+}
+
+#[test]
+fn a_limit_on_the_size_of_files_counts_like_a_small_disk() {
+    let server = Server::start_program(UNDER_FILE_LIMIT, &[]);
+    let mut client = server.client();
+    assert!(client.call(&[b"SET", b"huge", &vec![1; 70 << 20]]).is_error("MISCONF"));
+    let mut set = |key: u32| client.call(&[b"SET", key.to_string().as_bytes(), &[1; 100_000]]);
+    let refusal = (0..1000).map(&mut set).find(|reply| *reply != Value::ok());
+    assert!(refusal.as_ref().is_some_and(|reply| reply.is_error("MISCONF")), "{refusal:?}");
+    assert_eq!(server.client().run("FLUSHALL"), Value::ok());
+    wait_for("free space", || (set(0) == Value::ok()).then_some(()));
 }
 
 #[test]

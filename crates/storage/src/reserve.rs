@@ -32,6 +32,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
 
 use crate::{Error, files};
 
@@ -182,9 +183,16 @@ impl Reserve {
         self.is_full.load(Ordering::Relaxed)
     }
 
-    /// Asks through the open file if the directory was moved or deleted.
+    /// Asks through the open file if the directory was moved or deleted. `ulimit -f` counts like a disk of that size.
     fn disk_free_bytes(&self) -> io::Result<u64> {
-        files::free_bytes(&self.dir).or_else(|_| Ok(files::free_bytes_of(&rustix::fs::fstatvfs(&self.db)?)))
+        let of_open_file = |_| rustix::fs::fstatvfs(&self.db).map(|stat| files::free_bytes_of(&stat));
+        Ok(files::free_bytes(&self.dir).or_else(of_open_file)?.min(self.bytes_below_file_limit()?))
+    }
+
+    /// By how much sled's file may grow before it reaches `ulimit -f`.
+    fn bytes_below_file_limit(&self) -> io::Result<u64> {
+        let Some(limit_bytes) = getrlimit(Resource::Fsize).current else { return Ok(u64::MAX) };
+        Ok(limit_bytes.saturating_sub(self.db.metadata()?.len()))
     }
 
     /// Measures the free space, without the blocks that the reserve is about to take back.
@@ -310,6 +318,9 @@ impl Reserve {
         let held = held_bytes(&metadata);
         // sled writes some of the bytes twice.
         let taken = 2 * bytes;
+        if self.bytes_below_file_limit()? < RESERVE_BYTES_MIN + taken {
+            return Ok(false);
+        }
         if held >= self.bytes / 4 * 3 + taken {
             return Ok(true);
         }
