@@ -78,13 +78,20 @@ impl FileWatch {
         if has_shrunk(&self.dir.join("marks")) {
             let _stopping = shared.queue.push(Work::Refresh);
         }
-        let is_touched = SledSigns::read(&self.dir)
-            .is_some_and(|signs| self.sled.replace(signs).is_some_and(|before| signs.is_touched_since(before)));
-        if std::mem::replace(&mut self.was_sled_touched, is_touched) || is_touched {
+        let is_touched = self.is_sled_touched();
+        if is_touched || self.was_sled_touched {
             let _stopping = shared.queue.push(Work::Refresh);
             verifier.request(Box::new(drop));
         }
+        self.was_sled_touched = is_touched;
         self.check_snapshots(shared, &before);
+    }
+
+    /// Whether another program has written sled's files since the last call.
+    fn is_sled_touched(&mut self) -> bool {
+        let Some(signs) = SledSigns::read(&self.dir) else { return false };
+        let before = self.sled.replace(signs);
+        before.is_some_and(|before| signs.is_touched_since(before))
     }
 
     fn check_snapshots(&mut self, shared: &Shared, before: &BTreeMap<PathBuf, u64>) {
