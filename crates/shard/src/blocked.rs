@@ -34,7 +34,7 @@ use resp::{ArgumentRanges, Arguments, Protocol, Reply};
 use slot::Slot;
 
 use crate::exactly_once::RequestId;
-use crate::inbox::Route;
+use crate::route::Route;
 
 /// The error for blocked clients when their replica stops leading. The text is that of Redis.
 pub const DEMOTED: &str =

@@ -77,7 +77,7 @@ use resp::{ArgumentRanges, Arguments, Protocol};
 
 use crate::exactly_once::{RequestId, RequestTag};
 pub use crate::precondition::Precondition;
-use crate::shard::refusals::{MISCONF, OOM};
+use crate::refusals::{MISCONF, OOM};
 
 /// The length of the header.
 pub(crate) const HEADER_BYTES: usize = 32;

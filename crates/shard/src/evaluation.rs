@@ -41,13 +41,14 @@ use keyspace::Semantics;
 use raft::{Clock, DynClock};
 use resp::{ArgumentRanges, ErrorLine, Protocol, Reply};
 
+use crate::batch::Run;
 use crate::batch::outcome::{Deferral, Notices, Outcome};
-use crate::batch::{Op, Run};
 use crate::entry::{self, Header, Reader, placeholder};
 use crate::exactly_once::RequestTag;
 use crate::exactly_once::marker::Marker;
 use crate::exactly_once::table::{REQUEST_BYTES_MAX, ReplyTable};
-use crate::inbox::Route;
+use crate::op::Op;
+use crate::route::Route;
 use crate::scripts::ScriptTable;
 use crate::shard::reply_limit::SHORT_REPLY_BYTES;
 use crate::shard::{Evaluated, EvaluationKind, Sealed, Shard};

@@ -2,10 +2,10 @@
 //!
 //! A write takes these steps:
 //!
-//! 1. A connection stages its commands (`batch`), and adds them to the open batch (`shard`).
+//! 1. A connection stages its commands (`staged`), and adds them to the open batch (`batch`, `shard`).
 //! 2. The sealer (`sealer`) seals the batch into a log entry (`entry`), and proposes the entry to the group.
 //!    The scripts of a batch run before that, and the entry gets their writes (`evaluation`).
-//! 3. The state machine (`state_machine`) applies the committed entry to the data and the fence (`state`). It also
+//! 3. The state machine (`state_machine`) applies the committed entry to the data and the fence (`state`, `fence`). It also
 //!    handles blocked commands (`blocked`) and snapshots (`snapshot`).
 //! 4. `changes` reports the changed keys to the node.
 //! 5. The replies return to the connections, through one inbox for each I/O thread (`inbox`).
@@ -32,6 +32,7 @@ mod entry;
 mod evaluation;
 mod exactly_once;
 mod feed;
+mod fence;
 mod health;
 mod import;
 mod importer;
@@ -41,22 +42,25 @@ mod log_items;
 mod log_migrations;
 mod log_time;
 mod log_users;
+mod op;
 mod precondition;
 mod pubsub;
+mod refusals;
 mod replay;
 mod replica;
+mod route;
 mod scripts;
 mod sealer;
 mod shard;
 mod slot_migration;
 mod snapshot;
+mod staged;
 mod state;
 mod state_machine;
 mod stats;
 mod transaction;
 mod workspace;
 
-pub use batch::Staged;
 pub use blocked::{CheckPermissions, DEMOTED, Revoked, UNBLOCKED, UnblockReason, is_unblock_reply};
 pub use changes::packed::{Notification, unpack_keys};
 pub use changes::stream::{StreamBatch, StreamCursor, StreamKind};
@@ -77,10 +81,11 @@ pub use exactly_once::table::RequestState;
 pub use exactly_once::{RequestId, SessionId};
 pub use feed::backlog::{Backlog, BacklogState, CutOff, FeedConsumer};
 pub use feed::{Feed, FeedChange};
+pub use fence::{Fence, FencedSlots};
 pub use health::VoterReport;
 pub use import::{Import, Stage, one_line};
 pub use importer::{ImportStopped, Importer};
-pub use inbox::{Delivery, Inbox, Returned, Route};
+pub use inbox::{Delivery, Inbox, Returned};
 pub use limits::frozen_views::ViewGuard;
 pub use limits::headroom::Headroom;
 pub use limits::memory::{Admission, MemoryGauge};
@@ -93,11 +98,16 @@ pub use log_time::newest_entry_time_ms;
 pub use log_users::logged_users;
 pub use pubsub::message::PubSubMessage;
 pub use pubsub::subscribers::NodeSubscribers;
+pub use refusals::{
+    BUSY, DIFFERS, MASTERDOWN, MISCONF, NO_SWAPDB, NODE_OOM, NOREPLICAS, OOM, READONLY, TOO_LARGE, UNCERTAIN,
+    WriteRefusal, exec_abort,
+};
 pub use replay::{FileServer, Replay, SlotOwnership};
 pub use replica::Replica;
 pub use replica::contact::is_in_touch;
 pub use replica::host::ReplicaHost;
 pub use replica::probe::Probe;
+pub use route::Route;
 pub use scripting::{Halt, Libraries, Library, RestorePolicy, Suspension};
 pub use scripts::call_log::{CallLog, LoggedCall};
 pub use scripts::running::{ListedScript, RunningScript, RunningScripts};
@@ -110,10 +120,6 @@ pub use scripts::{
 pub use sealer::seal_batches;
 pub use search::{Catalog, IndexStats};
 pub use shard::key_waiters::PlaceInLine;
-pub use shard::refusals::{
-    BUSY, DIFFERS, MASTERDOWN, MISCONF, NO_SWAPDB, NODE_OOM, NOREPLICAS, OOM, READONLY, TOO_LARGE, UNCERTAIN,
-    WriteRefusal, exec_abort,
-};
 pub use shard::reply_limit::{REPLY_BYTES_MIN, REPLY_DROPPED};
 pub use shard::{
     AWAIT_MAX_NS, AddOutcome, Applied, BatchOwner, Batches, BlockedTable, COMMAND_BYTES_MAX, ChangeOutputs,
@@ -125,8 +131,8 @@ pub use slot_migration::export::{Chunk, Export, FrozenKeys};
 pub use slot_migration::held_slots::HeldSlots;
 pub use slot_migration::{ImportHead, MigrationOutcome, SlotAssignment, SlotMigrations};
 pub use snapshot::{NEWEST_SNAPSHOT_FORMAT, snapshot_check, snapshot_time_ms};
+pub use staged::Staged;
 pub use state::data::Data;
-pub use state::fence::{Fence, FencedSlots};
 pub use state::settings::{EvictionPolicy, Fsync, ShardSettings};
 pub use state::users::{SharedUsers, USERS_CHANGED};
 pub use state_machine::{BlockingRead, FeedCopy, LocalWrite, OnSettings, StateMachine, entry_check};

@@ -30,12 +30,12 @@ use platform::tasks::Workers;
 use raft::{DynClock, Group, GroupId, LogId, Member, ReplicaId, Role, Status};
 use tokio::sync::watch;
 
+use crate::fence::Fence;
 use crate::inbox::Inbox;
 use crate::replica::follower_reads::ReadTimeouts;
 use crate::replica::host::ReplicaHost;
 use crate::replica::migrate_locks::MigrateLocks;
 use crate::shard::{ServingState, Shard};
-use crate::state::fence::Fence;
 use crate::state_machine::{OnSettings, StateMachine};
 use crate::stats::Stats;
 

@@ -1,7 +1,6 @@
 //! The whole state of a shard: what apply changes, and what a snapshot contains.
 
 pub(crate) mod data;
-pub(crate) mod fence;
 pub(crate) mod settings;
 pub(crate) mod users;
 
@@ -10,10 +9,10 @@ use keyspace::Keyspace;
 use crate::check::record::CheckRecord;
 use crate::exactly_once::table::ReplyTable;
 use crate::feed::Feed;
+use crate::fence::Fence;
 use crate::import::Import;
 use crate::scripts::Scripts;
 use crate::slot_migration::SlotMigrations;
-use crate::state::fence::Fence;
 use crate::state::settings::ShardSettings;
 use crate::transaction::table::TransactionTable;
 

@@ -15,11 +15,12 @@ use commands::{Arity, Flags, Group, KeySpecFlags, Spec};
 use keyspace::ValueType;
 use resp::{ArgumentRanges, Arguments};
 
-use super::{BATCH_BYTES_MAX, Batch, Op, slot_of_item};
+use super::Batch;
 use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId, UNSEEN_ELEMENT_BYTES};
 use crate::entry::{self, CommandHead, EntryKind, Reader};
 use crate::exactly_once::RequestTag;
-use crate::shard::refusals::NODE_OOM;
+use crate::op::{BATCH_BYTES_MAX, Op, slot_of_item};
+use crate::refusals::NODE_OOM;
 
 /// The most blocked commands that are inserted after one command or transaction.
 const PLACED_MAX: usize = 1024;
@@ -326,9 +327,9 @@ fn record_added(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::batch::Staged;
     use crate::entry::Item;
-    use crate::inbox::Route;
+    use crate::route::Route;
+    use crate::staged::Staged;
     use resp::Protocol;
 
     const ROUTE: Route = Route { io: 0, place: 0, generation: 0, client: 99, is_backend: false };

@@ -2,9 +2,11 @@
 
 use resp::ArgumentRanges;
 
-use super::{Batch, Op, Staged};
+use super::Batch;
 use crate::entry::{self, Item, Reader};
-use crate::inbox::Route;
+use crate::op::Op;
+use crate::route::Route;
+use crate::staged::Staged;
 use crate::transaction::codec::Field as _;
 use crate::transaction::step::LogStep;
 

@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::index_budget::IndexBudget;
 use super::overlay::Overlay;
+use crate::refusals::WriteRefusal;
 use crate::scripts::MEMORY_BYTES_MAX;
 use crate::shard::Shard;
-use crate::shard::refusals::WriteRefusal;
 
 /// The most bytes of effects. Their parts are proposed at once, and Raft takes 1024 proposals.
 const LOG_BYTES_MAX: usize = 3 << 30;
@@ -162,9 +162,9 @@ mod tests {
     use keyspace::{EventClasses, Keyspace, Settings};
 
     use super::*;
+    use crate::fence::Fence;
     use crate::inbox::Inbox;
     use crate::limits::node_memory::MemorySample;
-    use crate::state::fence::Fence;
     use crate::stats::Stats;
 
     #[test]

@@ -19,7 +19,7 @@ use crate::entry::effects::{Effect, LoggedCommand};
 use crate::entry::keys::visit_item_keys;
 use crate::entry::{CommandHead, Item, PreconditionRef, Reader};
 use crate::limits::memory::Admission;
-use crate::shard::refusals::{NODE_OOM, OOM};
+use crate::refusals::{NODE_OOM, OOM};
 use crate::transaction::{KeySet, Obstacle};
 
 /// How much a write may read again, because it names a key more than once.

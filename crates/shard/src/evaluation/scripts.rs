@@ -17,15 +17,15 @@ use super::dry_run::DryRun;
 use super::items::Stop;
 use crate::entry::effects::Effect;
 use crate::entry::{ALL_DATABASES, CommandHead, Shortage, TRANSACTIONS_FORMAT};
+use crate::fence::Fence;
 use crate::limits::memory::Admission;
+use crate::refusals::{NODE_OOM, OOM};
 use crate::scripts::call_log::LoggedCall;
 use crate::scripts::local_reads::{LOCAL_READ_IN_MODULE, WRITE_AFTER_LOCAL_READ, is_local_read};
 use crate::scripts::running::RunningScript;
 use crate::scripts::{
     self, Caller, RenamingHost, ResolvedScript, RuledHost, ScriptRules, ScriptScope, run_module_command,
 };
-use crate::shard::refusals::{NODE_OOM, OOM};
-use crate::state::fence::Fence;
 use crate::transaction::{LOCKED, Obstacle};
 
 const RENAMED_IN_DRY_RUN: &str = "ERR the script was undone: it calls a renamed or disabled command, and the shard uses the format of an earlier version";

@@ -8,14 +8,14 @@ use keyspace::{Context, Keyspace, Random};
 use raft::{CommittedEntry, LogId, ProposalOwner, Rejection, StateMachine as _};
 
 use super::*;
-use crate::batch::Staged;
 use crate::entry::{EFFECTS_FORMAT, Precondition, Shortage, TRANSACTIONS_FORMAT};
 use crate::exactly_once::table::RequestState;
 use crate::exactly_once::{RequestId, SessionId};
+use crate::fence::Fence;
 use crate::inbox::Inbox;
 use crate::scripts::{Functions, load_library};
 use crate::shard::{AddOutcome, SealContext, ServingState};
-use crate::state::fence::Fence;
+use crate::staged::Staged;
 use crate::state_machine::StateMachine;
 
 const ROUTE: Route = Route { io: 0, place: 0, generation: 0, client: 0, is_backend: false };

@@ -11,9 +11,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use keyspace::{DATABASE_COUNT, EvictionOrder, EvictionPool, EvictionRule, Keyspace, Random, Victim};
 use raft::Clock;
 
-use crate::batch::{BATCH_BYTES_MAX, Batch, PendingEvictions};
+use crate::batch::{Batch, PendingEvictions};
 use crate::entry::{self, CommandHead, Precondition};
 use crate::limits::memory::Evictable;
+use crate::op::BATCH_BYTES_MAX;
 use crate::shard::{ServingState, Shard};
 use crate::state::settings::{EvictionPolicy, ShardSettings};
 

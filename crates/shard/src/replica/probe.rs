@@ -2,8 +2,8 @@
 
 use slot::SlotSet;
 
+use crate::fence::Fence;
 use crate::replica::Replica;
-use crate::state::fence::Fence;
 
 /// A summary of a replica's data at one moment. Two replicas whose last accepted entry is the same have equal
 /// summaries.

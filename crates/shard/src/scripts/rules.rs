@@ -17,10 +17,10 @@ use super::callers::Caller;
 use super::module_calls::ModuleCalls;
 use super::{ScriptHash, Scripts};
 use crate::entry::ALL_DATABASES;
+use crate::fence::Fence;
 use crate::pubsub::message::PubSubMessage;
 use crate::pubsub::subscribers::SubscriberCounts;
-use crate::shard::refusals::NO_SWAPDB;
-use crate::state::fence::Fence;
+use crate::refusals::NO_SWAPDB;
 
 /// The reply if the script is not in the cache.
 pub const NO_SCRIPT: &str = "NOSCRIPT No matching script.";

@@ -4,7 +4,7 @@ use commands::Spec;
 use resp::Arguments;
 use slot::SLOT_COUNT;
 
-use crate::state::fence::Fence;
+use crate::fence::Fence;
 use crate::transaction::Obstacle;
 use crate::transaction::table::TransactionTable;
 

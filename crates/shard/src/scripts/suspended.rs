@@ -17,9 +17,9 @@ use super::module_commands::{RuledHost, run_module_command};
 use super::read::log;
 use super::renaming::RenamingHost;
 use super::rules::{ResolvedScript, ScriptRules, code_of, show_hash};
+use crate::fence::Fence;
 use crate::pubsub::message::PubSubMessage;
 use crate::pubsub::subscribers::NodeSubscribers;
-use crate::state::fence::Fence;
 use crate::stats::Stats;
 
 /// The parameters of a script that runs on a proxy.

@@ -11,9 +11,9 @@ use tokio::sync::futures::Notified;
 use super::importing::ImportStatus;
 use super::progress::Progress;
 use super::summary::Summary;
+use crate::fence::Fence;
 use crate::scripts::Functions;
 use crate::state::data::Data;
-use crate::state::fence::Fence;
 
 /// If a key still exists this long after its expiry time, the leader proposes empty entries until removal has caught
 /// up.

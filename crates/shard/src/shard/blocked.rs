@@ -14,7 +14,8 @@ use crate::blocked::{
     BlockedCommand, BlockedCommands, BlockedId, DEMOTED, Denied, UNSEEN_ELEMENT_BYTES, UnblockReason, Withdrawn,
     distinct_keys,
 };
-use crate::inbox::{Delivery, Route};
+use crate::inbox::Delivery;
+use crate::route::Route;
 use crate::state::data::Data;
 
 /// The result of an attempt to unblock a client.

@@ -7,12 +7,13 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use raft::{ProposalOwner, Rejection};
 
-use super::refusals::BUSY;
 use super::{BatchOwner, OutstandingBatch, Sealed, ServingState, Shard, WriteRefusal};
+use crate::batch::Batch;
 use crate::batch::outcome::Outcome;
-use crate::batch::{Batch, Staged};
 use crate::inbox::Delivery;
+use crate::refusals::BUSY;
 use crate::scripts::running::RunningScript;
+use crate::staged::Staged;
 
 /// How long a script may delay a transaction that has locked keys on other shards.
 const STEP_WAIT_MAX_NS: u64 = 5_000_000_000;

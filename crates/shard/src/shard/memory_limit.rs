@@ -10,7 +10,7 @@ use raft::Clock;
 use super::{HOLD_MAX_NS, STALLED_AFTER_NS, Shard};
 use crate::batch::Batch;
 use crate::limits::memory::{Admission, EMPTY_BYTES};
-use crate::shard::refusals::{NODE_OOM, OOM, WriteRefusal};
+use crate::refusals::{NODE_OOM, OOM, WriteRefusal};
 
 /// A command that waits for memory checks again at least this often.
 const ASK_EVERY: Duration = Duration::from_millis(10);

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use super::fault_timer::FaultTimer;
 use super::{IN_FLIGHT_MAX, OutstandingBatch, SealContext};
-use crate::batch::{BATCH_BYTES_MAX, Batch};
+use crate::batch::Batch;
 use crate::blocked::BlockedId;
+use crate::op::BATCH_BYTES_MAX;
 
 /// A batch with this many commands is large. A large batch does not wait for the replies to earlier batches, which may
 /// need a network round trip.

@@ -8,7 +8,7 @@ use resp::Reply;
 
 use super::{AWAIT_MAX_NS, HOLD_MAX_NS, OutstandingBatch, ServingState, Shard, UNCERTAIN_AFTER_NS};
 use crate::batch::Batch;
-use crate::shard::refusals::WriteRefusal;
+use crate::refusals::WriteRefusal;
 
 /// The timeouts of a batch grow by this for each MiB in flight, to allow for a slow disk or network.
 pub(super) const TIMEOUT_PER_MIB_NS: u64 = 100_000_000;

@@ -6,7 +6,7 @@ use super::Shard;
 use crate::batch::Batch;
 use crate::check::record::{BEGIN, CheckRecord};
 use crate::feed::FeedChange;
-use crate::state::fence::FencedSlots;
+use crate::fence::FencedSlots;
 
 impl Shard {
     /// Proposes settings of the shard.

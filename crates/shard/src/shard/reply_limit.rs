@@ -7,7 +7,7 @@ use commands::{Flags, Spec};
 use resp::{Arguments, Mark, Reply};
 
 use crate::exactly_once::marker::Marker;
-use crate::inbox::Route;
+use crate::route::Route;
 use crate::shard::Shard;
 
 /// The placeholder for the reply to a command that has run. The audit log sees it, but the client is closed instead.

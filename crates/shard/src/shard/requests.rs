@@ -3,10 +3,10 @@
 use resp::Protocol;
 
 use super::{AddOutcome, Shard};
-use crate::batch::Staged;
 use crate::exactly_once::RequestId;
 use crate::exactly_once::table::RequestState;
-use crate::inbox::Route;
+use crate::route::Route;
+use crate::staged::Staged;
 
 impl Shard {
     /// The number of sessions in the reply table, and the bytes of their replies.

@@ -8,7 +8,7 @@ use slot::Slot;
 
 use super::WriteRefusal;
 use crate::exactly_once::marker::Marker;
-use crate::inbox::Route;
+use crate::route::Route;
 
 /// The role of this replica as connections see it, which decides the commands that it accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,10 +9,11 @@ use resp::ArgumentRanges;
 use slot::SlotSet;
 
 use super::{COMMAND_BYTES_MAX, Shard};
-use crate::batch::{Batch, Staged};
+use crate::batch::Batch;
 use crate::entry::Shortage;
 use crate::slot_migration::export::{Chunk, FrozenKeys};
 use crate::slot_migration::{self, ImportHead, SlotAssignment};
+use crate::staged::Staged;
 use crate::state::data::Data;
 
 /// How many slot migration steps may wait to be sealed. Each chunk of keys waits for the one before it, so there are

@@ -6,9 +6,9 @@ use keyspace::DATABASE_COUNT;
 use search::IndexStats;
 
 use super::Shard;
+use crate::fence::Fence;
 use crate::import::Import;
 use crate::state::data::Data;
-use crate::state::fence::Fence;
 
 /// The apply thread measures the [`Usage`] at most this often.
 const MEASURE_EVERY_NS: u64 = 100_000_000;

@@ -6,7 +6,7 @@ use super::open::LARGE_BATCH_COMMANDS;
 use super::outcomes::TIMEOUT_PER_MIB_NS;
 use super::sealing::Sealed;
 use super::*;
-use crate::shard::refusals::{NOREPLICAS, STALLED, UNCERTAIN};
+use crate::refusals::{NOREPLICAS, STALLED, UNCERTAIN};
 
 const ROUTE: Route = Route { io: 0, place: 0, generation: 0, client: 0, is_backend: false };
 
@@ -160,7 +160,7 @@ fn an_only_voter_overlaps_only_batches_that_are_half_full() {
     let (shard, _) = shard_with_history();
     shard.set_alone(true);
     let _first = seal_large(&shard);
-    while shard.batches.open.lock().batch.bytes() < crate::batch::BATCH_BYTES_MAX / 2 {
+    while shard.batches.open.lock().batch.bytes() < crate::op::BATCH_BYTES_MAX / 2 {
         assert!(shard.seal(context()).is_none());
         add_write(&shard);
     }

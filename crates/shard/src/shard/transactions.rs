@@ -8,7 +8,7 @@ use commands::Spec;
 use parking_lot::Mutex;
 
 use super::Shard;
-use crate::batch::Staged;
+use crate::staged::Staged;
 use crate::transaction::KeySet;
 use crate::transaction::codec::Field;
 use crate::transaction::history::TransactionHistory;

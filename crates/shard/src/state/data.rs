@@ -10,10 +10,10 @@ use resp::Arguments;
 use slot::{Slot, SlotSet};
 
 use crate::feed::Feed;
+use crate::fence::{Fence, FencedSlots};
 use crate::import::Import;
 use crate::scripts::Scripts;
 use crate::slot_migration::SlotMigrations;
-use crate::state::fence::{Fence, FencedSlots};
 use crate::transaction::table::TransactionTable;
 
 /// How many keys [`Data::least_bytes_of`] measures.

@@ -2,7 +2,8 @@
 
 use resp::{Protocol, Reply};
 
-use crate::inbox::{Delivery, Route};
+use crate::inbox::Delivery;
+use crate::route::Route;
 use crate::shard::Shard;
 use crate::shard::reply_limit::{REPLY_BYTES_MIN, SHORT_REPLY_BYTES};
 

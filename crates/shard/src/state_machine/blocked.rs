@@ -14,7 +14,8 @@ use super::{Applied, Apply, EntryPosition, Turn};
 use crate::batch::Run;
 use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId, distinct_keys};
 use crate::entry::{EntryError, Item, Reader};
-use crate::inbox::{Delivery, Route};
+use crate::inbox::Delivery;
+use crate::route::Route;
 
 /// A job for the apply thread: a command that only reads, and that blocks its client if it finds nothing.
 pub struct BlockingRead {

@@ -135,9 +135,9 @@ mod tests {
 
     use super::*;
     use crate::entry::{self, ALL_DATABASES, CommandHead, Header};
+    use crate::fence::Fence;
     use crate::inbox::Inbox;
     use crate::shard::Shard;
-    use crate::state::fence::Fence;
     use crate::state_machine::StateMachine;
 
     #[derive(Clone)]

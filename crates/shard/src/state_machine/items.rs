@@ -1,6 +1,8 @@
 //! Runs the items of an entry, which are commands and transactions. The module documentation of apply.rs has a
 //! diagram of the cursors.
 
+use std::sync::Arc;
+
 use commands::{Handler, Spec};
 use keyspace::{Context, Keyspace, Semantics};
 use resp::{ArgumentRanges, Arguments, Reply};
@@ -10,17 +12,19 @@ use super::conflicts::{DeferredItem, ScriptUndo};
 use super::item_hooks::SKIPPED;
 use super::turn::{EntryPosition, Turn};
 use super::{Applied, effects, requests, transactions, users};
+use crate::batch::Batch;
 use crate::batch::outcome::{Deferral, Outcome};
-use crate::batch::{Batch, Op};
 use crate::entry::{
     CommandHead, EntryError, EntryKind, Item, PreconditionRef, REQUESTS_FORMAT, Reader, TRANSACTIONS_FORMAT,
     placeholder,
 };
 use crate::exactly_once::marker::Marker;
+use crate::fence::Fence;
 use crate::inbox::{Delivery, Returned};
+use crate::op::Op;
+use crate::scripts::{Caller, DeniedCallback, NO_RULES, take_caller};
 use crate::shard::reply_limit::{REPLY_BYTES_MIN, SHORT_REPLY_BYTES};
 use crate::state::data::Data;
-use crate::state::fence::Fence;
 use crate::transaction::{LOCKED, Obstacle};
 
 /// Runs the commands and transactions of an entry whose clients are not on this node.
@@ -320,7 +324,7 @@ pub(super) fn run_command(
     reply: &mut Reply,
 ) {
     if head.has_rules {
-        return users::run_with_rules(turn, head, arguments, context, reply);
+        return run_with_rules(turn, head, arguments, context, reply);
     }
     match turn.data.resolve(context.semantics, arguments) {
         Ok(spec) if !turn.data.fence.admits(spec, arguments) => {
@@ -368,4 +372,27 @@ fn run_read(turn: &mut Turn<'_>, ranges: &mut ArgumentRanges, raw: &[u8], databa
         commands::run_read(spec, &turn.data, arguments, &context, reply);
         turn.record_uses(spec, arguments, &context);
     });
+}
+
+/// Runs a command whose arguments are followed by its caller's ACL rules.
+fn run_with_rules(
+    turn: &mut Turn<'_>,
+    head: CommandHead,
+    arguments: Arguments<'_>,
+    context: &Context,
+    reply: &mut Reply,
+) {
+    let Some((user, own)) = take_caller(&mut turn.data.scripts.callers, arguments) else {
+        return reply.error(NO_RULES);
+    };
+    let (mut raw, mut ranges) = (Vec::new(), ArgumentRanges::default());
+    resp::write_command(&mut raw, arguments.between(0..own));
+    let command = resp::parse_stored(&raw, &mut ranges).expect("just written");
+    let stats = Arc::clone(&turn.shard.stats.node);
+    let denied = turn.client.map(|client| -> DeniedCallback {
+        Arc::new(move |user, reason, object| stats.denied(client, user, reason, object))
+    });
+    turn.caller = Some(Caller { user, denied });
+    run_command(turn, CommandHead { has_rules: false, ..head }, command, context, reply);
+    turn.caller = None;
 }

@@ -5,9 +5,9 @@ use resp::Arguments;
 
 use super::{Applied, Turn};
 use crate::entry::{EntryError, Header, Reader};
+use crate::fence::{Fence, FencedSlots};
 use crate::slot_migration::{self, ImportHead, MigrationOutcome, SlotAssignment};
 use crate::state::data::Data;
-use crate::state::fence::{Fence, FencedSlots};
 
 const UNKNOWN: EntryError = EntryError::Malformed("a slot migration step that this version does not know");
 

@@ -1,14 +1,6 @@
-//! Applies the entries that replace the ACL users, and runs scripts of restricted users with their ACL rules.
+//! Applies the entries that replace the ACL users.
 
-use std::sync::Arc;
-
-use keyspace::Context;
-use resp::{ArgumentRanges, Arguments, Reply, parse_stored, write_command};
-
-use super::Turn;
-use super::items::run_command;
-use crate::entry::{CommandHead, EntryError, Reader};
-use crate::scripts::{Caller, DeniedCallback, NO_RULES, take_caller};
+use crate::entry::{EntryError, Reader};
 use crate::state::settings::ShardSettings;
 use crate::state::users::SharedUsers;
 
@@ -20,27 +12,4 @@ pub(super) fn replace_users(settings: &mut ShardSettings, reader: &mut Reader<'_
         settings.users = users;
     }
     Ok(is_news)
-}
-
-/// Runs a command whose arguments are followed by its caller's ACL rules.
-pub(super) fn run_with_rules(
-    turn: &mut Turn<'_>,
-    head: CommandHead,
-    arguments: Arguments<'_>,
-    context: &Context,
-    reply: &mut Reply,
-) {
-    let Some((user, own)) = take_caller(&mut turn.data.scripts.callers, arguments) else {
-        return reply.error(NO_RULES);
-    };
-    let (mut raw, mut ranges) = (Vec::new(), ArgumentRanges::default());
-    write_command(&mut raw, arguments.between(0..own));
-    let command = parse_stored(&raw, &mut ranges).expect("just written");
-    let stats = Arc::clone(&turn.shard.stats.node);
-    let denied = turn.client.map(|client| -> DeniedCallback {
-        Arc::new(move |user, reason, object| stats.denied(client, user, reason, object))
-    });
-    turn.caller = Some(Caller { user, denied });
-    run_command(turn, CommandHead { has_rules: false, ..head }, command, context, reply);
-    turn.caller = None;
 }

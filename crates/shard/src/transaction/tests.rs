@@ -15,8 +15,8 @@ use super::step::LogStep;
 use super::table::{Commit, TransactionTable};
 use super::{KeySet, TransactionId};
 use crate::exactly_once::RequestId;
+use crate::fence::Fence;
 use crate::state::data::Data;
-use crate::state::fence::Fence;
 use crate::workspace::{KeyRefusal, Workspace};
 
 const NOW_MS: u64 = 1000;

@@ -46,8 +46,6 @@ const KNOWN: &[(&str, &str)] = &[
     ("rpc", "dial links"),
     ("scripting", "libraries run"),
     ("server", "admin_service/ports sentinel_mode/port serve"),
-    ("shard", "batch blocked changes entry inbox scripts shard state stats"),
-    ("shard", "state_machine/items state_machine/users"),
     ("sim", "disk host net"),
     ("sim", "shard/run shard/stale_restore"),
     ("storage", "attempt copies disk files_thread notes opening removal scan sled_thread snapshot store writer"),

@@ -7,10 +7,10 @@ use raft::{Clock, CommittedEntry, LogId, StateMachine as _};
 
 use crate::batch::Batch;
 use crate::entry::{CommandHead, put_command};
+use crate::fence::Fence;
 use crate::import::{Import, Stage};
 use crate::inbox::Inbox;
 use crate::shard::Shard;
-use crate::state::fence::Fence;
 use crate::state_machine::StateMachine;
 
 #[derive(Clone)]

@@ -6,12 +6,14 @@ use keyspace::{Context, Digest, Keyspace, Random, Settings, Value};
 use raft::{Clock, CommittedEntry, LogId, StateMachine as _};
 use slot::{Slot, SlotSet};
 
-use crate::batch::{Batch, Staged};
-use crate::inbox::{Inbox, Route};
+use crate::batch::Batch;
+use crate::fence::{Fence, FencedSlots};
+use crate::inbox::Inbox;
+use crate::route::Route;
 use crate::shard::{KeysImport, Shard};
 use crate::slot_migration::export::{Chunk, Export, FrozenKeys};
 use crate::slot_migration::{ImportHead, MigrationOutcome, SlotAssignment, close_words};
-use crate::state::fence::{Fence, FencedSlots};
+use crate::staged::Staged;
 use crate::state_machine::StateMachine;
 
 #[derive(Clone)]

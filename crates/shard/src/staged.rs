@@ -4,35 +4,35 @@ use commands::ModuleTable;
 use resp::{ArgumentRanges, Protocol};
 use slot::Slot;
 
-use super::{BATCH_BYTES_MAX, Op, RUN_OPS_MAX, Slots, offset};
 use crate::entry::keys::visit_item_keys;
 use crate::entry::{self, CommandHead, EntryKind, Shortage};
 use crate::exactly_once::{RequestId, RequestTag};
+use crate::op::{BATCH_BYTES_MAX, Op, RUN_OPS_MAX, Slots, offset};
 use crate::transaction::visit_keys;
 
 /// The commands that a connection collects from one socket read, so that it takes the shard's lock only once.
 #[derive(Default)]
 pub struct Staged {
-    pub(super) items: Vec<u8>,
-    pub(super) item_count: u32,
-    pub(super) reads: Vec<u8>,
-    pub(super) ops: Vec<Op>,
+    pub(crate) items: Vec<u8>,
+    pub(crate) item_count: u32,
+    pub(crate) reads: Vec<u8>,
+    pub(crate) ops: Vec<Op>,
     /// The kind of entry that the commands need. Settings, functions and ACL users each have their own kind.
-    pub(super) kind: EntryKind,
+    pub(crate) kind: EntryKind,
     /// Whether any command runs or manages scripts, which needs a newer entry format.
-    pub(super) has_scripts: bool,
+    pub(crate) has_scripts: bool,
     /// Whether the commands carry ACL users or ACL rules, which need an even newer entry format.
-    pub(super) has_users: bool,
+    pub(crate) has_users: bool,
     /// Whether the result of any command may depend on the version of the command semantics.
-    pub(super) wants_v2: bool,
+    pub(crate) wants_v2: bool,
     /// Whether any item belongs to a request of a proxy.
-    pub(super) has_requests: bool,
+    pub(crate) has_requests: bool,
     /// Whether any item is a step of a transaction across shards.
-    pub(super) has_steps: bool,
+    pub(crate) has_steps: bool,
     /// Whether any item closes a request.
-    pub(super) has_closes: bool,
+    pub(crate) has_closes: bool,
     /// Whether the leader must evaluate the commands before it logs them.
-    pub(super) needs_evaluation: bool,
+    pub(crate) needs_evaluation: bool,
     /// On a backend connection: the request with an id whose commands are being run.
     request: Option<StagedRequest>,
     /// CLIENT NO-TOUCH: the commands do not count as accesses of their keys on this node.
@@ -303,7 +303,7 @@ impl Staged {
         self.clear();
     }
 
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.items.clear();
         self.reads.clear();
         self.ops.clear();
