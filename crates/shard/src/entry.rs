@@ -33,7 +33,7 @@
 //!         script, and 64 or 32 if a script's commands that add data are refused: the disk or the memory is full. Version 3
 //!         adds 16 if the ACL rules of a restricted user follow the arguments (scripts/callers.rs)
 //! settings (kind 1): each item is an RESP array of a name and a value
-//! fence (kind 2): each item is an RESP array, a change of the slots that the shard serves (state/fence.rs)
+//! fence (kind 2): each item is an RESP array, a change of the slots that the shard serves (fence.rs)
 //! functions (kind 3): one RESP array with a version and all libraries of functions (scripts.rs); in version >= 7 also
 //!         with their manifests (evaluation/libraries.rs)
 //! users (kind 4): one RESP array with a version and all ACL users (state/users.rs)
@@ -70,7 +70,6 @@
 pub(crate) mod effects;
 pub(crate) mod item_id;
 pub(crate) mod keys;
-pub(crate) mod placeholder;
 
 use keyspace::{DATABASE_COUNT, Semantics, WatchMark};
 use resp::{ArgumentRanges, Arguments, Protocol};

@@ -19,11 +19,11 @@
 //!
 //! While the group cannot write effects, the evaluation is a *dry run*. The entry then holds the commands themselves,
 //! and apply computes their replies. A placeholder takes the place of each item that must not run
-//! (entry/placeholder.rs). The dry run gives each script the dialect and the inputs that apply will give it
-//! (dry_run.rs).
+//! (compat/placeholder.rs). The dry run gives each script the dialect and the inputs that apply will give it
+//! (evaluation/compat.rs).
 
 mod budget;
-mod dry_run;
+mod compat;
 mod effect_log;
 mod index_budget;
 mod items;
@@ -43,7 +43,8 @@ use resp::{ArgumentRanges, ErrorLine, Protocol, Reply};
 
 use crate::batch::Run;
 use crate::batch::outcome::{Deferral, Notices, Outcome};
-use crate::entry::{self, Header, Reader, placeholder};
+use crate::compat::placeholder;
+use crate::entry::{self, Header, Reader};
 use crate::exactly_once::RequestTag;
 use crate::exactly_once::marker::Marker;
 use crate::exactly_once::table::{REQUEST_BYTES_MAX, ReplyTable};
@@ -55,7 +56,7 @@ use crate::shard::{Evaluated, EvaluationKind, Sealed, Shard};
 use crate::state::LastAccepted;
 use crate::state::data::Data;
 use budget::Budget;
-use dry_run::{DryRun, ItemMark};
+use compat::{DryRun, ItemMark};
 use effect_log::PART_BYTES_MAX;
 use items::Stop;
 use leader_engine::LeaderEngine;

@@ -27,6 +27,7 @@ mod batch;
 mod blocked;
 mod changes;
 mod check;
+mod compat;
 mod crash_marker;
 mod entry;
 mod evaluation;

@@ -2,7 +2,7 @@
 //!
 //! A script that writes runs once, on the leader, and the log gets its writes (`evaluation.rs`). Unless a script is known
 //! to write, the leader tries it as a read first (`scripts/read.rs`), which needs no entry. Entries of formats 2 to 6 hold
-//! the scripts themselves, and every replica runs those (`state_machine/scripts.rs`). The VM is in the crate
+//! the scripts themselves, and every replica runs those (`state_machine/compat.rs`). The VM is in the crate
 //! `scripting`, which sees neither keys nor replicas.
 //!
 //! The command of a loaded module runs as a script does (`scripts/module_commands.rs`).
@@ -11,7 +11,6 @@ pub(crate) mod call_log;
 mod callers;
 mod engine;
 mod inputs;
-pub(crate) mod local_reads;
 mod module_calls;
 mod module_commands;
 mod read;

@@ -10,7 +10,7 @@ use resp::{ArgumentRanges, Arguments, ErrorLine, Reply};
 use slot::Slot;
 
 use super::budget::FEED_REPLY_COPIES;
-use super::dry_run::DryRun;
+use super::compat::DryRun;
 use super::overlay::named_keys;
 use super::{Evaluation, STAGED};
 use crate::batch::outcome::ReadNotice;

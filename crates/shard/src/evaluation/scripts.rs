@@ -13,15 +13,15 @@ use resp::{Arguments, ErrorLine, Reply};
 use scripting::{Dialect, Engine, Halt, Host, LogLevel, Run};
 
 use super::Evaluation;
-use super::dry_run::DryRun;
+use super::compat::DryRun;
 use super::items::Stop;
+use crate::compat::local_reads::{LOCAL_READ_IN_MODULE, WRITE_AFTER_LOCAL_READ, is_local_read};
 use crate::entry::effects::Effect;
 use crate::entry::{ALL_DATABASES, CommandHead, Shortage, TRANSACTIONS_FORMAT};
 use crate::fence::Fence;
 use crate::limits::memory::Admission;
 use crate::refusals::{NODE_OOM, OOM};
 use crate::scripts::call_log::LoggedCall;
-use crate::scripts::local_reads::{LOCAL_READ_IN_MODULE, WRITE_AFTER_LOCAL_READ, is_local_read};
 use crate::scripts::running::RunningScript;
 use crate::scripts::{
     self, Caller, RenamingHost, ResolvedScript, RuledHost, ScriptRules, ScriptScope, run_module_command,

@@ -11,12 +11,12 @@ use slot::Slot;
 use super::conflicts::{DeferredItem, ScriptUndo};
 use super::item_hooks::SKIPPED;
 use super::turn::{EntryPosition, Turn};
-use super::{Applied, effects, requests, transactions, users};
+use super::{Applied, effects, requests, transactions};
 use crate::batch::Batch;
 use crate::batch::outcome::{Deferral, Outcome};
+use crate::compat::placeholder;
 use crate::entry::{
     CommandHead, EntryError, EntryKind, Item, PreconditionRef, REQUESTS_FORMAT, Reader, TRANSACTIONS_FORMAT,
-    placeholder,
 };
 use crate::exactly_once::marker::Marker;
 use crate::fence::Fence;

@@ -92,7 +92,7 @@ fn names_say_something() {
 #[test]
 fn a_node_does_not_decide_by_the_name_of_a_row() {
     // The rules for the scripts in older log entries are frozen, so they must not follow the table.
-    const FROZEN: &str = "crates/shard/src/scripts/local_reads.rs";
+    const FROZEN: &str = "crates/shard/src/compat/local_reads.rs";
     const COMPARISONS: [&str; 7] = [
         "spec.name ==",
         "spec.name !=",

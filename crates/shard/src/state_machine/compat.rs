@@ -16,8 +16,8 @@ use scripting::{Dialect, Halt, Host, LogLevel, Run};
 
 use super::conflicts::ScriptUndo;
 use super::{Applied, Turn};
+use crate::compat::local_reads::{LOCAL_READ_IN_MODULE, WRITE_AFTER_LOCAL_READ, is_local_read};
 use crate::entry::{ALL_DATABASES, CommandHead, EntryError, Header, Shortage};
-use crate::scripts::local_reads::{LOCAL_READ_IN_MODULE, WRITE_AFTER_LOCAL_READ, is_local_read};
 use crate::scripts::{self, ResolvedScript, RuledHost, ScriptRules, ScriptScope, run_module_command};
 use crate::transaction::{LOCKED, Obstacle};
 

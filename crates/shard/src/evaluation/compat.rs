@@ -1,4 +1,4 @@
-//! What a dry run follows of apply, so that a script acts as it will in the log (`state_machine/scripts.rs`): the
+//! What a dry run follows of apply, so that a script acts as it will in the log (`state_machine/compat.rs`): the
 //! seeds, the time, the counts of subscribers and the script cache.
 
 use commands::{ScriptCall, ScriptName, ScriptRun};

@@ -5,7 +5,7 @@
 
 use resp::Arguments;
 
-use super::{CommandHead, Reader, put_command};
+use crate::entry::{CommandHead, Reader, put_command};
 
 /// The name of the placeholder for a refused item. Its argument is the error for the client.
 const REFUSED: &[u8] = b"refused by the master";

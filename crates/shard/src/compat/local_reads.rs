@@ -1,5 +1,5 @@
 //! Reads whose replies differ between replicas. A script in the log must not write after one. **This code is frozen**,
-//! like `state_machine/scripts.rs`.
+//! like `state_machine/compat.rs`.
 
 use commands::Spec;
 use keyspace::Semantics;
