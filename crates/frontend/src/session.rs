@@ -4,13 +4,13 @@
 //!
 //! 1. **Resolve**: look the command up in the command table, and check its arity (`dispatch.rs`).
 //! 2. **Admit**: check startup, authentication, loading, permissions, pause and redirection (`dispatch/admit.rs`).
-//! 3. **Route**: in a cluster, find the replica, redirect the client, or forward the command through the proxy
+//! 3. **Take turn**: wait for the earlier commands of the pipeline, if the order matters (`dispatch/order.rs`).
+//! 4. **Restrict**: limit the arguments to the keys and databases that the client may use.
+//! 5. **Route**: in a cluster, find the replica, redirect the client, or forward the command through the proxy
 //!    (`routing.rs`, `proxy.rs`).
-//! 4. **Check memory**: at `maxmemory`, wait for eviction or reject the command (`limits/memory.rs`).
-//! 5. **Check replicas**: with too few good replicas, wait or reject the command (`limits/min_replicas.rs`).
-//! 6. **Queue**: inside MULTI, keep the command for EXEC (`dispatch/write.rs`).
-//! 7. **Stage or execute**: stage a write for the shard's open batch (`dispatch/write.rs`). Execute a read, a script,
-//!    or a command about the client or the server (`dispatch/execute.rs`, `dispatch/read.rs`).
+//! 6. **Check limits**: wait or reject the command at `maxmemory`, or with too few good replicas (`limits/`).
+//! 7. **Queue or run**: keep the command for EXEC, or stage a write for the shard's open batch (`dispatch/write.rs`).
+//!    Execute a read, a script, or a command about the client or the server (`dispatch/execute.rs`, `dispatch/read.rs`).
 //! 8. **Record**: update the statistics, MONITOR and the audit log (`record.rs`).
 //!
 //! Any step may stop the command early. The result is a [`Next`], which says what the connection does next.

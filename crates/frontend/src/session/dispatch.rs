@@ -4,6 +4,7 @@ mod admit;
 mod databases;
 mod execute;
 mod http;
+mod order;
 mod pause;
 pub(super) mod query;
 mod read;
@@ -13,9 +14,8 @@ mod write;
 
 use commands::{CommandError, Handler, Renamed, Spec};
 use proxy::transaction::step::STEP_COMMAND;
-use resp::Arguments;
+use resp::{ArgumentRanges, Arguments};
 
-use super::indexes::then_drop_indexes;
 use super::{Exchange, Next, ReadAccess, Session};
 use crate::client::registry::Client;
 use crate::service::Service;
@@ -50,46 +50,60 @@ impl Session {
         if let Err(stop) = self.admit(spec, sent, reading, exchange) {
             return self.stop(stop, Some(spec), sent, exchange);
         }
-        let flushes_indexes = self.flushes_indexes(spec);
-        if flushes_indexes && exchange.must_wait() || self.waits_for_held(spec, &exchange.held) {
-            return Next::Replies;
-        }
+        let Some(follow_up) = self.take_turn(spec, exchange) else { return Next::Replies };
         let audit = self.audit_before(spec, sent, exchange);
         let mut rewritten = None;
-        // EXEC restricts a queued query, by the rules and the database of that moment.
-        let is_query = spec.is_query() && !self.multi.is_open();
-        let arguments = match is_query.then(|| self.restricted_query(spec, sent, self.context.database())).flatten() {
-            Some(raw) => {
-                let (raw, ranges) = rewritten.insert((raw, resp::ArgumentRanges::default()));
-                resp::parse_stored(raw, ranges).expect("just written")
-            }
-            None => databases::hide_unconfigured_databases(spec, sent, self.context.open_databases(), &mut rewritten),
-        };
-
-        let next = if let Some(next) = self.route(spec, arguments, reading, exchange) {
-            next
-        } else if let Err(stop) = self.ask_for_memory(spec, arguments, exchange) {
-            self.stop(stop, Some(spec), arguments, exchange)
-        } else if let Err(stop) = self.check_min_replicas(spec, exchange) {
-            self.stop(stop, Some(spec), arguments, exchange)
-        } else {
-            self.profile.set_last_command(Some(spec));
-            match spec.handler {
-                _ if self.multi.queues(spec) => self.queue_in_multi(spec, arguments, exchange),
-                Handler::Write(_) => self.stage_and_record(spec, arguments, exchange),
-                _ => self.execute_and_record(spec, arguments, reading, exchange),
-            }
-        };
-
-        let next = if flushes_indexes { then_drop_indexes(next, exchange) } else { next };
-        if !matches!(next, Next::Index | Next::ReadBarrier | Next::Busy | Next::Locked(_)) {
-            self.awaits_index_since_ns = None;
-        }
-
+        let arguments = self.restrict(spec, sent, &mut rewritten);
+        let next = self.route(spec, arguments, reading, exchange);
+        let next = next.or_else(|| self.check_limits(spec, arguments, exchange));
+        let next = next.unwrap_or_else(|| self.queue_or_run(spec, arguments, reading, exchange));
+        let next = self.follow_up(follow_up, next, exchange);
         if let Some(audit) = audit {
             self.record.audit.after_command(&self.node, &self.client, &self.login, audit, &next, exchange);
         }
         next
+    }
+
+    /// Returns the arguments to run a command with, so that it reaches only the keys and databases that the client may use.
+    #[inline]
+    fn restrict<'a>(
+        &self,
+        spec: &Spec,
+        sent: Arguments<'a>,
+        rewritten: &'a mut Option<(Vec<u8>, ArgumentRanges)>,
+    ) -> Arguments<'a> {
+        // EXEC restricts a queued query, by the rules and the database of that moment.
+        let raw = match spec.is_query() && !self.multi.is_open() {
+            true => self.restricted_query(spec, sent, self.context.database()),
+            false => databases::hide_unconfigured_databases(spec, sent, self.context.open_databases()),
+        };
+        let Some(raw) = raw else { return sent };
+        let (raw, ranges) = rewritten.insert((raw, ArgumentRanges::default()));
+        resp::parse_stored(raw, ranges).expect("just written")
+    }
+
+    /// Stops a command for which the shard lacks memory or replicas. `None`: the command continues.
+    #[inline]
+    fn check_limits(&mut self, spec: &'static Spec, arguments: Arguments<'_>, exchange: &mut Exchange) -> Option<Next> {
+        let checked = self.ask_for_memory(spec, arguments, exchange);
+        let stop = checked.and_then(|()| self.check_min_replicas(spec, exchange)).err()?;
+        Some(self.stop(stop, Some(spec), arguments, exchange))
+    }
+
+    #[inline]
+    fn queue_or_run(
+        &mut self,
+        spec: &'static Spec,
+        arguments: Arguments<'_>,
+        reading: &mut ReadAccess<'_>,
+        exchange: &mut Exchange,
+    ) -> Next {
+        self.profile.set_last_command(Some(spec));
+        match spec.handler {
+            _ if self.multi.queues(spec) => self.queue_in_multi(spec, arguments, exchange),
+            Handler::Write(_) => self.stage_and_record(spec, arguments, exchange),
+            _ => self.execute_and_record(spec, arguments, reading, exchange),
+        }
     }
 
     /// Routes a command in a cluster or through the proxy. `None`: the command continues on the current replica.

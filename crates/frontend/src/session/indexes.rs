@@ -7,7 +7,7 @@ use proxy::plan::Plan;
 use proxy::queue::{Effect, ForwardQueue};
 use resp::{Arguments, Protocol, Reply};
 
-use super::{Deferred, Exchange, Next, Session};
+use super::{Deferred, Next, Session};
 use crate::functions::current_functions;
 
 impl Session {
@@ -53,14 +53,5 @@ impl Session {
         forwarder.run(0, &mut reply).await;
         self.proxy.end_forwarding(forwarder);
         reply.into_bytes()
-    }
-}
-
-/// Makes the connection drop the indexes after a flush that the session has accepted.
-pub(super) fn then_drop_indexes(next: Next, exchange: &Exchange) -> Next {
-    match next {
-        Next::Command if exchange.must_wait() => Next::Deferred(Deferred::Flush(None)),
-        Next::Deferred(Deferred::FanOut(fan_out)) => Next::Deferred(Deferred::Flush(Some(fan_out))),
-        next => next,
     }
 }

@@ -7,22 +7,13 @@
 
 use commands::{DatabaseUse, Spec};
 use keyspace::DATABASE_COUNT;
-use resp::{ArgumentRanges, Arguments};
+use resp::Arguments;
 
-/// Returns the arguments to run the command with. If the command names a database >= `open`, the configured count,
-/// builds a copy in `rewritten` that names a nonexistent database instead.
+/// If the command names a database >= `open`, the configured count, returns a copy that names a nonexistent database.
 #[inline]
-pub(super) fn hide_unconfigured_databases<'a>(
-    spec: &Spec,
-    arguments: Arguments<'a>,
-    open: u32,
-    rewritten: &'a mut Option<(Vec<u8>, ArgumentRanges)>,
-) -> Arguments<'a> {
-    if open as usize >= DATABASE_COUNT || !names_unconfigured_database(spec, arguments, open) {
-        return arguments;
-    }
-    let (raw, ranges) = rewritten.insert((with_no_such_database(spec, arguments), ArgumentRanges::default()));
-    resp::parse_stored(raw, ranges).expect("just written")
+pub(super) fn hide_unconfigured_databases(spec: &Spec, arguments: Arguments<'_>, open: u32) -> Option<Vec<u8>> {
+    let is_hidden = (open as usize) < DATABASE_COUNT && names_unconfigured_database(spec, arguments, open);
+    is_hidden.then(|| with_no_such_database(spec, arguments))
 }
 
 /// Whether the command names a database that the keyspace has but clients may not use. `open` is the number of
@@ -75,10 +66,10 @@ mod tests {
             ("SWAPDB 0 9", Some("SWAPDB 0 16")),
             ("SET 9 9", None),
         ] {
-            let (raw_line, mut ranges) = (raw(line), ArgumentRanges::default());
+            let (raw_line, mut ranges) = (raw(line), resp::ArgumentRanges::default());
             let arguments = resp::parse_stored(&raw_line, &mut ranges).unwrap();
             let spec = commands::resolve(arguments).unwrap();
-            let found = names_unconfigured_database(spec, arguments, 4).then(|| with_no_such_database(spec, arguments));
+            let found = hide_unconfigured_databases(spec, arguments, 4);
             assert_eq!(found, logged.map(raw), "{line}");
         }
     }
