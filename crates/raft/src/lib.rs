@@ -17,6 +17,7 @@
 
 mod bindings;
 mod clock;
+mod compat;
 mod config;
 pub mod conformance;
 mod erased;

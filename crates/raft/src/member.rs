@@ -18,8 +18,10 @@ pub struct Member {
     pub node: NodeId,
     /// `host:port` for other nodes.
     pub peer_address: String,
-    /// `host:port` for clients.
+    /// `host:port` for clients. A vote-only member has its peer address here, which names it in messages.
     pub client_address: String,
+    /// The member stores the log and votes, but serves no clients.
+    pub is_vote_only: bool,
 }
 
 impl Member {
@@ -60,7 +62,7 @@ pub(crate) fn put_membership(out: &mut BytesMut, membership: &Membership) {
         out.put_u64(id);
         out.put_slice(&member.node.0);
         codec::put_text(out, &member.peer_address);
-        codec::put_text(out, &member.client_address);
+        codec::put_text(out, &member.stored_client_address());
     }
 }
 
@@ -86,7 +88,7 @@ pub(crate) fn read_membership(reader: &mut Reader) -> Option<Membership> {
         let node = NodeId(reader.array()?);
         let peer_address = reader.text()?;
         let client_address = reader.text()?;
-        nodes.insert(replica, Member { replica: ReplicaId(replica), node, peer_address, client_address });
+        nodes.insert(replica, Member::from_stored(ReplicaId(replica), node, peer_address, &client_address));
     }
     Membership::new(configs, nodes).ok()
 }

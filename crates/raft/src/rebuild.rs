@@ -173,7 +173,7 @@ mod tests {
 
     fn member(id: u64) -> Member {
         let (peer_address, client_address) = (String::new(), format!("127.0.0.1:{id}"));
-        Member { replica: ReplicaId(id), node: NodeId([0; 20]), peer_address, client_address }
+        Member { replica: ReplicaId(id), node: NodeId([0; 20]), peer_address, client_address, is_vote_only: false }
     }
 
     struct Chunks(Vec<Bytes>);

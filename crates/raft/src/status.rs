@@ -118,7 +118,7 @@ mod tests {
         let member = |replica, port: u16| {
             let (id, client_address) = (ReplicaId(replica), format!("127.0.0.1:{port}"));
             let node = NodeId([u8::try_from(replica).expect("it is small"); 20]);
-            (id, Member { replica: id, node, peer_address: String::new(), client_address })
+            (id, Member { replica: id, node, peer_address: String::new(), client_address, is_vote_only: false })
         };
         let replaced = |status: &Status| (1..5).filter(|id| status.is_replaced(ReplicaId(*id))).collect::<Vec<_>>();
         let mut status = Status { voters: [member(1, 7001), member(2, 7002)].into(), ..Status::default() };

@@ -121,6 +121,7 @@ mod tests {
                 node: NodeId([0; 20]),
                 peer_address: address.clone(),
                 client_address: address,
+                is_vote_only: false,
             }
         };
         let nodes: BTreeMap<u64, Member> = (1..=4).map(|id| (id, member(id))).collect();

@@ -82,7 +82,7 @@ impl ControlPlane {
         let (settings, home) = (self.config.current(), self.home());
         let announced = &settings.replication;
         let local = self.peering_member(ReplicaId(0));
-        let (host, port) = match local.as_ref().filter(|local| self.is_shown(local)) {
+        let (host, port) = match local.as_ref().filter(|local| !local.is_vote_only) {
             Some(local) => split(&local.client_address),
             None => (announced.announced_host().unwrap_or_default(), announced.announce_port),
         };

@@ -84,7 +84,7 @@ impl ControlPlane {
 
     /// On the leader: whether no other voter can ever serve, although no server of the shard is missing.
     fn has_no_alternative(&self, group: GroupId, replica: &Replica, status: &Status) -> bool {
-        let mut servers = status.voters.values().filter(|voter| voter.node != self.id() && self.is_shown(voter));
+        let mut servers = status.voters.values().filter(|voter| voter.node != self.id() && !voter.is_vote_only);
         let members = || status.voters.values().chain(status.learners.values());
         let answers = |node: topology::NodeId| members().any(|one| one.node.0 == node.0 && replica.hears(one.replica));
         let topology = self.cluster.as_ref().and_then(Cluster::topology);
@@ -173,7 +173,7 @@ impl ControlPlane {
             !stopping.contains(&topology::NodeId(member.node.0)) && cluster.topology().is_some_and(keeps_vote)
         };
         status.voters.contains_key(&member.replica)
-            && self.is_shown(member)
+            && !member.is_vote_only
             && self.is_promotable(group, member.node)
             && self.cluster.as_ref().is_none_or(stays)
     }

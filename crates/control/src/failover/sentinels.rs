@@ -16,7 +16,6 @@ use crate::peer::announced::{SENTINEL, Sentinels};
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::{ANSWER_WITHIN, ask, ask_each};
 use crate::reconciler;
-use crate::single_shard::voter_set::is_hidden;
 
 /// The pause between two rounds of requests.
 const ASK_EVERY: Duration = Duration::from_secs(2);
@@ -75,11 +74,6 @@ impl ControlPlane {
         self.failover.sentinels.lock().clone()
     }
 
-    /// Outside of a cluster: whether clients are shown this member. Vote-only members are hidden.
-    pub fn is_shown(&self, member: &raft::Member) -> bool {
-        !is_hidden(member)
-    }
-
     /// Counts the voters of a shard, and those that would remain if `leader` failed.
     pub fn votes(&self, group: GroupId, leader: Option<NodeId>) -> Votes {
         // For each voter: its node, whether it answers, and whether it serves clients.
@@ -92,7 +86,7 @@ impl ControlPlane {
                 nodes.map(|node| (node, self.has_answered(node), true)).collect()
             }
             None => {
-                let voter = |voter: &raft::Member| (voter.node, self.answers(voter), self.is_shown(voter));
+                let voter = |voter: &raft::Member| (voter.node, self.answers(voter), !voter.is_vote_only);
                 self.home().status().voters.values().map(voter).collect()
             }
         };
@@ -124,7 +118,7 @@ impl ControlPlane {
 
     /// On the leader: whether a voter answers and, if it is the vote of a Sentinel, has a disk that takes writes.
     pub fn can_acknowledge(&self, replica: &shard::Replica, voter: &raft::Member) -> bool {
-        replica.hears(voter.replica) && (self.is_shown(voter) || !replica.is_reported_unfit(voter.replica))
+        replica.hears(voter.replica) && (!voter.is_vote_only || !replica.is_reported_unfit(voter.replica))
     }
 
     /// Makes another replica the leader of a shard: the visible replica with the best priority.
@@ -138,7 +132,7 @@ impl ControlPlane {
                 let status = self.home().status();
                 let is_fit = |member: &&raft::Member| {
                     status.leader.as_ref().is_some_and(|leader| leader.replica != member.replica)
-                        && self.is_shown(member)
+                        && !member.is_vote_only
                         && self.priority(member.node) > 0
                         && self.answers(member)
                 };

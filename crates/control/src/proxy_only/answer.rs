@@ -97,7 +97,7 @@ async fn report(node: &ControlPlane, proxy: NodeId, watch: Watch) -> Result<Repo
 pub(crate) fn check_cluster(node: &ControlPlane, expected: Option<GroupId>) -> Result<GroupId, NotDone> {
     let own = match &node.cluster {
         Some(cluster) => cluster.routes().view().map(|view| GroupId(view.cluster().0)),
-        None if node.home().group().is_some_and(|group| !node.is_shown(group.me())) => return Err(VOTE_ONLY.into()),
+        None if node.home().group().is_some_and(|group| group.me().is_vote_only) => return Err(VOTE_ONLY.into()),
         None => node.single_shard.group.get().copied(),
     };
     match (own.filter(|_| node.is_loaded()), expected) {
@@ -141,7 +141,7 @@ fn local_table(node: &ControlPlane) -> Option<RouteTable> {
     let Some(cluster) = &node.cluster else {
         let (shard, status) = (ShardId(node.single_shard.group.get()?.0), node.home().status());
         let leader = |leader: &Member| (shard, Leader { term: status.term, node: topology::NodeId(leader.node.0) });
-        let shown = status.voters.values().chain(status.learners.values()).filter(|member| node.is_shown(member));
+        let shown = status.voters.values().chain(status.learners.values()).filter(|member| !member.is_vote_only);
         let newest = |member: &Member| Some(PeerAddress { node: member.node, address: addresses.newest(member.node)? });
         // While a replica is being replaced, its node is a member twice.
         let members: BTreeSet<_> = shown.filter_map(newest).collect();

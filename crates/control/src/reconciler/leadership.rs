@@ -133,7 +133,13 @@ mod tests {
 
     fn member(node: NodeId) -> Member {
         let (peer_address, client_address) = (String::new(), String::new());
-        Member { replica: ReplicaId(u64::from(node.0[0])), node: raft::NodeId(node.0), peer_address, client_address }
+        Member {
+            replica: ReplicaId(u64::from(node.0[0])),
+            node: raft::NodeId(node.0),
+            peer_address,
+            client_address,
+            is_vote_only: false,
+        }
     }
 
     /// Builds the status of a group with replicas on `ME` and `HOME`. Nine entries are committed, and the replica on

@@ -133,6 +133,7 @@ pub(super) fn member_at(replica: raft::ReplicaId, node: NodeId, endpoint: &Endpo
         node,
         peer_address: hostport::join(&endpoint.ip, endpoint.peer_port),
         client_address: hostport::join(&endpoint.ip, endpoint.client_port()),
+        is_vote_only: false,
     }
 }
 
@@ -160,7 +161,7 @@ mod tests {
         for number in 1..=2_u8 {
             let (replica, node) = (raft::ReplicaId(number.into()), NodeId([number; 20]));
             let (peer_address, client_address) = (String::new(), String::new());
-            status.voters.insert(replica, Member { replica, node, peer_address, client_address });
+            status.voters.insert(replica, Member { replica, node, peer_address, client_address, is_vote_only: false });
             status.matched.insert(replica, Some(LogId { term: 1, index: number.into() }));
         }
         let voters = status.voters.keys().copied().collect();

@@ -40,7 +40,7 @@ impl ReplicaHost for ControlPlane {
     }
 
     fn may_serve(&self, group: GroupId, member: &Member) -> bool {
-        self.is_shown(member) && self.is_promotable(group, member.node)
+        !member.is_vote_only && self.is_promotable(group, member.node)
     }
 
     fn check_memory(&self) {

@@ -128,7 +128,7 @@ impl ControlPlane {
     /// Whether clients are shown this member of a shard's group. In a cluster, the shard must be the home of the
     /// member's node.
     pub fn is_visible(&self, group: GroupId, member: &Member) -> bool {
-        let Some(topology) = self.cluster.as_ref().and_then(Cluster::topology) else { return self.is_shown(member) };
+        let Some(topology) = self.cluster.as_ref().and_then(Cluster::topology) else { return !member.is_vote_only };
         topology.node(topology::NodeId(member.node.0)).is_some_and(|node| node.home.0 == group.0)
     }
 }

@@ -265,6 +265,7 @@ fn bootstrap(node: &ControlPlane, nodes: Vec<(NodeId, String, String)>, local: u
             node,
             peer_address,
             client_address,
+            is_vote_only: false,
         })
         .collect();
     let group = GroupId(u128::from(random.next_u64()) << 64 | u128::from(random.next_u64()));
@@ -283,7 +284,8 @@ async fn ask_to_join(
 ) -> io::Result<Option<Identity>> {
     let (client_address, local) = listed.local();
     let (peer_address, replica) = (local.address.clone(), ReplicaId(node.random.next_u64()));
-    let member = Member { replica, node: node.id(), peer_address, client_address: client_address.clone() };
+    let member =
+        Member { replica, node: node.id(), peer_address, client_address: client_address.clone(), is_vote_only: false };
     let mut peer = first.clone();
     // Any member knows the leader, but the leader may just have changed.
     for _ in 0..3 {
@@ -424,5 +426,5 @@ fn member_of(node: &ControlPlane, identity: &Identity, listed: Option<&InitialMe
         }
         None => (format!("127.0.0.1:{}", settings.client_port()), String::new()),
     };
-    Member { replica: identity.replica, node: node.id(), peer_address, client_address }
+    Member { replica: identity.replica, node: node.id(), peer_address, client_address, is_vote_only: false }
 }

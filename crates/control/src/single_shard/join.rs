@@ -25,7 +25,7 @@ use crate::peer::addresses::{PeerTransport, any_node_at};
 use crate::peer::messages::{Answer, Identity, Request};
 use crate::peer::request::ask;
 use crate::single_shard::voter_choice::needs_vote_only_member;
-use crate::single_shard::voter_set::{inspect_members, is_hidden, vote_only_address};
+use crate::single_shard::voter_set::inspect_members;
 
 /// The pause between two rounds of requests.
 const ASK_EVERY: Duration = Duration::from_millis(200);
@@ -52,14 +52,14 @@ impl ControlPlane {
         let host = if settings.cluster_announce_ip.is_empty() { &peering.host } else { &settings.cluster_announce_ip };
         let peer_address = hostport::join(host, settings.on_demand_peer_port()?);
         let client_address = match peering.is_vote_only {
-            true => vote_only_address(&peer_address),
+            true => peer_address.clone(),
             false => {
                 let announced = &settings.replication;
                 let port = if announced.announce_port == 0 { settings.client_port() } else { announced.announce_port };
                 hostport::join(announced.announced_host().unwrap_or(host), port)
             }
         };
-        Some(Member { replica, node: self.id(), peer_address, client_address })
+        Some(Member { replica, node: self.id(), peer_address, client_address, is_vote_only: peering.is_vote_only })
     }
 
     fn open_port(&self) -> io::Result<()> {
@@ -231,7 +231,7 @@ pub(crate) fn admit(node: &ControlPlane, member: Member) -> Answer {
     if status.member(member.replica).is_some() {
         return Answer::Accepted(Some(fresh));
     }
-    if is_hidden(&member) && !(node.is_peered() && needs_vote_only_member(&inspect_members(node, group))) {
+    if member.is_vote_only && !(node.is_peered() && needs_vote_only_member(&inspect_members(node, group))) {
         return Answer::NotNow;
     }
     match node.single_shard.voter_set.lock().expect(member, node.clock.monotonic_ns()) {
@@ -264,7 +264,7 @@ pub(crate) async fn watch_admission(node: Arc<ControlPlane>, group: raft::Group,
             let Some(Answer::Node { group: Some(theirs), .. }) = ask(&transport, &peer, &Request::Probe).await else {
                 continue;
             };
-            let is_asked = theirs == group.id() || is_hidden(&me) && !theirs.continues(group.id());
+            let is_asked = theirs == group.id() || me.is_vote_only && !theirs.continues(group.id());
             if is_asked && ask_leader(&transport, &peer, &Request::Follow(me.clone())).await == Some(Answer::NotNow) {
                 // A group that is no successor has none of this replica's writes.
                 return if theirs == group.id() {
@@ -287,7 +287,9 @@ pub(super) async fn ask_leader(transport: &PeerTransport, member: &PeerAddress, 
 
 /// On a vote-only node whose `group` is superseded: drops the replica as soon as another group needs the vote.
 pub(super) async fn offer_vote(node: &ControlPlane, transport: &PeerTransport, group: GroupId, members: &[&Member]) {
-    let Some(me) = node.peering_member(ReplicaId(node.random.next_u64())).filter(is_hidden) else { return };
+    let Some(me) = node.peering_member(ReplicaId(node.random.next_u64())).filter(|member| member.is_vote_only) else {
+        return;
+    };
     let known = known_addresses(node, members.iter().copied());
     if ask_all(transport, &me, &known).await.is_ok_and(|offered| offered.group != group) {
         drop_vote(node);

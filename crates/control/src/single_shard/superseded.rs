@@ -139,7 +139,7 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, group: Group, transport: Peer
         let was_paused = now_ns - std::mem::replace(&mut last_round_ns, now_ns) >= PAUSED_NS;
         if was_paused || !home.is_in_touch() {
             unheard = None;
-        } else if status.leader.as_ref().is_some_and(|leader| leader.node != node.id() && node.is_shown(leader)) {
+        } else if status.leader.as_ref().is_some_and(|leader| leader.node != node.id() && !leader.is_vote_only) {
             // The master decides.
             unheard = Some(BTreeSet::new());
         }

@@ -37,37 +37,24 @@ const SILENT_MS: u64 = 2 * HEARD_WITHIN_MS;
 /// How long the leader remembers a request to join.
 const APPLICANT_TTL_MS: u64 = 10_000;
 
-/// The prefix of the placeholder client address of a vote-only member, which has no clients.
-const VOTE_ONLY_PREFIX: &str = "voter ";
-
-/// Whether this member is vote-only, which means that it serves no clients.
-pub(crate) fn is_hidden(member: &Member) -> bool {
-    member.client_address.starts_with(VOTE_ONLY_PREFIX)
-}
-
-/// The placeholder client address of a vote-only node.
-pub(crate) fn vote_only_address(peer_address: &str) -> String {
-    format!("{VOTE_ONLY_PREFIX}{peer_address}")
-}
-
 /// On the leader: collects the state of all members and applicants, as input for [`voters`].
 pub(crate) fn inspect_members(node: &ControlPlane, group: &Group) -> Vec<(Member, MemberState)> {
     let (status, heard_ms) = (group.status().borrow().clone(), group.heard_ms_ago());
     let (me, now_ns) = (group.me().replica, node.clock.monotonic_ns());
     let server_lost_ms = node.config.current().cluster_voter_replace_after_ms;
     let is_interim = node.is_interim_leader(group.id());
-    let has_vote_only_member = status.voters.values().any(is_hidden);
+    let has_vote_only_member = status.voters.values().any(|member| member.is_vote_only);
     let mut voter_set = node.single_shard.voter_set.lock();
     let led_ms = now_ns.saturating_sub(voter_set.led_since_ns) / 1_000_000;
     // A server counts as silent earlier if it has not answered since a new server asked to join: it has probably just
     // failed, and the new server is its replacement.
-    let joins = voter_set.applicants.values().filter(|(applicant, _)| !is_hidden(applicant));
+    let joins = voter_set.applicants.values().filter(|(applicant, _)| !applicant.is_vote_only);
     let silent_after_ms = joins.map(|(_, at_ns)| now_ns.saturating_sub(*at_ns) / 1_000_000).fold(SILENT_MS, u64::min);
     let mut seen: Vec<(Member, MemberState)> = Vec::new();
     let members =
         status.voters.values().map(|voter| (voter, false)).chain(status.learners.values().map(|one| (one, true)));
     for (member, is_learner) in members {
-        let is_vote_only = is_hidden(member);
+        let is_vote_only = member.is_vote_only;
         let lost_ms = if is_vote_only { VOTER_LOST_MS } else { server_lost_ms };
         // Silence counts only from when this node became the leader.
         let silent_ms = heard_ms.get(&member.replica).copied().unwrap_or(u64::MAX).min(led_ms);
@@ -98,7 +85,7 @@ pub(crate) fn inspect_members(node: &ControlPlane, group: &Group) -> Vec<(Member
             of.replica == member.replica || known.peer_address != member.peer_address && known.node != member.node
         });
         if seen.iter().all(|(_, of)| of.replica != member.replica) {
-            seen.push((member.clone(), MemberState::applicant(member.replica, is_hidden(member))));
+            seen.push((member.clone(), MemberState::applicant(member.replica, member.is_vote_only)));
         }
     }
     seen
@@ -144,11 +131,11 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
         if !leads || !node.chooses_voters() {
             continue;
         }
-        if is_hidden(&local) {
+        if local.is_vote_only {
             // A vote-only node serves no clients, so transfer leadership to a server. If none can lead now, the next
             // check tries again.
             let home = node.home();
-            let is_server = |member: &Member| !is_hidden(member) && now.voters.contains_key(&member.replica);
+            let is_server = |member: &Member| !member.is_vote_only && now.voters.contains_key(&member.replica);
             if let Some(to) = node.successor(&home, is_server) {
                 home.transfer_leadership(|member| member.replica == to).await;
             }

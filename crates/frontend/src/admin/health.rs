@@ -291,7 +291,7 @@ fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
 /// settings of this node decide that.
 pub(super) fn needed_nodes(node: &Service, replica: &Arc<Replica>) -> Option<(Vec<NodeId>, &'static str)> {
     let (group, status) = (replica.group()?, replica.status());
-    let is_other = |member: &&Member| member.node != node.control.id() && node.control.is_shown(member);
+    let is_other = |member: &&Member| member.node != node.control.id() && !member.is_vote_only;
     let required = node.config.current().replication.min_replicas();
     if !replica.leads() {
         let leader = status.leader.as_ref().filter(|leader| leader.node != node.control.id())?;

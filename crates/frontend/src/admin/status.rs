@@ -253,7 +253,7 @@ fn of_group(node: &Service) -> Option<Cluster> {
     };
     let mut nodes = BTreeMap::new();
     for member in status.learners.values().chain(status.voters.values()) {
-        let is_hidden = !control.is_shown(member);
+        let is_hidden = member.is_vote_only;
         let address = if is_hidden { member.peer_address.clone() } else { control.client_address(member) };
         let leads = status.leader.as_ref().is_some_and(|leader| leader.replica == member.replica);
         if leads {

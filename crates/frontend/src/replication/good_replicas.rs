@@ -70,7 +70,7 @@ impl Service {
         // Count sets of nodes, because a node has two members in the group while its replica is being replaced.
         let (mut good, mut unconfirmed) = (BTreeSet::new(), BTreeSet::new());
         for member in status.voters.values().chain(status.learners.values()) {
-            if member.node == group.me().node || !self.control.is_shown(member) || status.is_replaced(member.replica) {
+            if member.node == group.me().node || member.is_vote_only || status.is_replaced(member.replica) {
                 continue;
             }
             let has_data = matched.get(&member.replica).is_some_and(Option::is_some);

@@ -50,7 +50,7 @@ pub(crate) fn is_master(node: &Service) -> bool {
 /// The leader's client address, if this node does not lead and knows the leader.
 pub(crate) fn master_address(node: &Service) -> Option<String> {
     let (control, status) = (&node.control, node.control.home().status());
-    let is_master = |leader: &Member| control.is_shown(leader) && control.may_serve_in(leader, status.term);
+    let is_master = |leader: &Member| !leader.is_vote_only && control.may_serve_in(leader, status.term);
     let leader = status.leader.as_ref().filter(|leader| leader.node != control.id() && is_master(leader));
     leader.map(|leader| control.client_address(leader))
 }
@@ -89,7 +89,7 @@ impl Replication {
                 silent_seconds,
             };
             let consumers = node.replication.consumers.shown(node.clock.wall_ms());
-            let heard = home.heard().into_iter().filter(|(member, _)| node.control.is_shown(member));
+            let heard = home.heard().into_iter().filter(|(member, _)| !member.is_vote_only);
             Role::Master(heard.map(replica).collect(), consumers)
         } else {
             let master = master_address(node);

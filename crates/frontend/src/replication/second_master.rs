@@ -44,7 +44,7 @@ fn silent_servers(node: &Service) -> Vec<Member> {
     let home = node.control.home();
     let is_silent_leader = |group: &&Group| group.silent_ms().is_none_or(|ms| ms >= LEADER_SILENT_MS);
     let Some(group) = home.group().filter(|group| home.leads() || is_silent_leader(group)) else { return Vec::new() };
-    if !node.control.has_peers() || !node.control.is_shown(group.me()) {
+    if !node.control.has_peers() || group.me().is_vote_only {
         return Vec::new();
     }
     let status = home.status();
@@ -55,7 +55,7 @@ fn silent_servers(node: &Service) -> Vec<Member> {
         None => status.voters.contains_key(&member.replica),
     };
     let members = status.voters.values().chain(status.learners.values());
-    members.filter(|member| node.control.is_shown(member) && is_silent(member)).cloned().collect()
+    members.filter(|member| !member.is_vote_only && is_silent(member)).cloned().collect()
 }
 
 /// Returns false if the attempt is worth repeating at once.

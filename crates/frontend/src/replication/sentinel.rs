@@ -125,7 +125,7 @@ impl Service {
     /// `cluster-node-timeout`.
     fn only_master(&self) -> Master {
         let (home, status) = (self.control.home(), self.control.home().status());
-        let is_shown = |member: &&raft::Member| self.control.is_shown(member);
+        let is_shown = |member: &&raft::Member| !member.is_vote_only;
         let leads = is_master(self);
         // Do not show a newly elected leader before it can take writes.
         let is_ready = |leader: &&raft::Member| {

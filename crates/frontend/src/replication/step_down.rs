@@ -63,7 +63,7 @@ fn follows_master(node: &Service) -> bool {
 fn has_sentinels(node: &Service) -> bool {
     node.config.current().sentinel_port != 0
         || node.replication.sentinel_hellos.alive_count(node.clock.monotonic_ns()).is_some()
-        || node.control.home().status().voters.values().any(|voter| !node.control.is_shown(voter))
+        || node.control.home().status().voters.values().any(|voter| voter.is_vote_only)
 }
 
 impl Service {

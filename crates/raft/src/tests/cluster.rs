@@ -169,6 +169,7 @@ fn member(number: usize) -> Member {
         node: NodeId(node),
         peer_address: format!("peer-{number}"),
         client_address: format!("client-{number}"),
+        is_vote_only: false,
     }
 }
 

@@ -24,6 +24,7 @@ fn membership() -> Membership {
         node: NodeId([id as u8; 20]),
         peer_address: format!("[::1]:1{id}"),
         client_address: format!("host:{id}"),
+        is_vote_only: false,
     };
     let nodes: BTreeMap<u64, Member> = (1..6).map(|id| (id, member(id))).collect();
     Membership::new(vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3, 4])], nodes).unwrap()

@@ -66,7 +66,7 @@ impl Writer {
         self.u64(member.replica.0);
         self.0.extend_from_slice(&member.node.0);
         self.text(&member.peer_address);
-        self.text(&member.client_address);
+        self.text(&member.stored_client_address());
     }
 
     pub(crate) fn log_id(&mut self, id: LogId) {
@@ -149,7 +149,7 @@ impl<'a> Reader<'a> {
     pub(crate) fn member(&mut self) -> Option<Member> {
         let replica = ReplicaId(self.u64()?);
         let node = NodeId(self.array()?);
-        Some(Member { replica, node, peer_address: self.text()?, client_address: self.text()? })
+        Some(Member::from_stored(replica, node, self.text()?, &self.text()?))
     }
 
     pub(crate) fn identity(&mut self) -> Option<Identity> {

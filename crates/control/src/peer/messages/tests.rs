@@ -4,7 +4,13 @@ use crate::upgrade::formats::Formats;
 
 fn member(replica: u64) -> Member {
     let client_address = format!("127.0.0.1:{replica}");
-    Member { replica: ReplicaId(replica), node: NodeId([7; 20]), peer_address: "127.0.0.1:1".into(), client_address }
+    Member {
+        replica: ReplicaId(replica),
+        node: NodeId([7; 20]),
+        peer_address: "127.0.0.1:1".into(),
+        client_address,
+        is_vote_only: false,
+    }
 }
 
 fn identity() -> Identity {

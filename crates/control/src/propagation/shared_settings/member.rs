@@ -56,7 +56,7 @@ impl ControlPlane {
         if self.cluster.is_none() {
             let status = self.home().status();
             let members = || status.voters.values().chain(status.learners.values());
-            others.retain(|other| members().any(|member| member.node == other.node && self.is_shown(member)));
+            others.retain(|other| members().any(|member| member.node == other.node && !member.is_vote_only));
         }
         others.sort();
         others.dedup();

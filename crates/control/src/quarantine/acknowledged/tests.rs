@@ -30,6 +30,7 @@ fn voters(count: u64) -> Status {
         node: NodeId([1; 20]),
         peer_address: format!("127.0.0.1:{number}"),
         client_address: String::new(),
+        is_vote_only: false,
     };
     Status { voters: (0..count).map(|number| (ReplicaId(number), member(number))).collect(), ..Status::default() }
 }

@@ -78,7 +78,7 @@ fn of_stray_sentinel(node: &Service) -> Option<Problem> {
 fn of_sentinel_secret(node: &Service) -> Option<Problem> {
     let home = node.control.home();
     let has_changed = report(node, CHANGED_SECRET).is_some();
-    let needs_vote = || home.status().voters.values().any(|voter| !node.control.is_shown(voter));
+    let needs_vote = || home.status().voters.values().any(|voter| voter.is_vote_only);
     (has_changed && home.leads() && needs_vote()).then(|| {
         let text = "has a Sentinel whose auth-pass has changed, so it may not vote after its restart".to_owned();
         let advice =
@@ -105,7 +105,7 @@ fn too_few_sentinels(node: &Service) -> Option<usize> {
     let subscribed = node.notifier.subscriber_index.subscriber_count(Subscribed::Channel, SENTINEL_HELLO);
     let voters = home.status().voters;
     // A restart forgets the hello messages, but a voting Sentinel still shows that clients use Sentinels.
-    let of_vote = || voters.values().any(|voter| !node.control.is_shown(voter)).then_some(0);
+    let of_vote = || voters.values().any(|voter| voter.is_vote_only).then_some(0);
     let (hellos, now_ns) = (&node.replication.sentinel_hellos, node.clock.monotonic_ns());
     let alive = hellos.alive_count(now_ns).or_else(of_vote)?;
     // A client asks for one name, so Sentinels with another one do not help it.
@@ -117,5 +117,5 @@ fn too_few_sentinels(node: &Service) -> Option<usize> {
 pub(in crate::admin) fn last_sentinels(node: &Service) -> Option<Vec<NodeId>> {
     too_few_sentinels(node).filter(|count| *count == 1)?;
     let voters = node.control.home().status().voters;
-    Some(voters.values().filter(|voter| !node.control.is_shown(voter)).map(|voter| voter.node).collect())
+    Some(voters.values().filter(|voter| voter.is_vote_only).map(|voter| voter.node).collect())
 }

@@ -94,12 +94,16 @@ pub(super) fn raft(node: &Service, lines: &mut Lines) {
     lines.add("raft_learners", status.learners.len());
     lines.add("raft_initial_members", node.config.current().initial_members.len());
     // The voters that run in Sentinels and serve no clients.
-    let hidden = status.voters.values().filter(|voter| !node.control.is_shown(voter));
+    let hidden = status.voters.values().filter(|voter| voter.is_vote_only);
     lines.add("raft_hidden_voters", hidden.map(|voter| voter.peer_address.as_str()).collect::<Vec<_>>().join(" "));
     lines.add("raft_unreached_followers", node.control.unreached_follower_count(&home));
     if home.leads() {
         let silent = status.voters.iter().filter(|(_, voter)| !node.control.can_acknowledge(&home, voter));
-        let silent: Vec<String> = silent.map(|(_, voter)| node.control.client_address(voter)).collect();
+        let name = |voter: &raft::Member| match voter.is_vote_only {
+            true => format!("voter {}", voter.peer_address),
+            false => node.control.client_address(voter),
+        };
+        let silent: Vec<String> = silent.map(|(_, voter)| name(voter)).collect();
         lines.add("raft_silent_voters", silent.join(" "));
     }
     // The Raft group's status may be half a second old, so prefer the shard's own applied index.

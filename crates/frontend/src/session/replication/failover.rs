@@ -138,7 +138,7 @@ impl RunningFailover {
             let is_selected = match self.target {
                 Some(target) => target == member.replica,
                 // Skip a vote-only member that runs in a Sentinel: it would give the leadership back.
-                None => control.is_shown(member) && control.priority(member.node) > 0,
+                None => !member.is_vote_only && control.priority(member.node) > 0,
             };
             let can_vote = control.chooses_voters() || status.voters.contains_key(&member.replica);
             is_selected && can_vote && status.caught_up.contains(&member.replica)
@@ -230,7 +230,7 @@ fn begin_or_abort(node: &Arc<Service>, call: FailoverArgs) -> Result<(), ErrorLi
     let home = node.control.home();
     let control = &node.control;
     let heard = home.heard().into_iter().map(|(member, _)| member);
-    let replicas: Vec<Member> = heard.filter(|member| control.is_shown(member)).collect();
+    let replicas: Vec<Member> = heard.filter(|member| !member.is_vote_only).collect();
     if replicas.is_empty() {
         return Err("ERR FAILOVER requires connected replicas.".into());
     }

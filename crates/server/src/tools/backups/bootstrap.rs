@@ -125,9 +125,15 @@ pub(super) fn own_member(settings: &Settings, node: NodeId) -> anyhow::Result<Me
     let replica = ReplicaId(0);
     if settings.initial_members.is_empty() {
         let client_address = format!("127.0.0.1:{}", settings.client_port());
-        return Ok(Member { replica, node, peer_address: String::new(), client_address });
+        return Ok(Member { replica, node, peer_address: String::new(), client_address, is_vote_only: false });
     }
     let own = &settings.initial_members[initial_members::local_index(settings)?];
     let peer_address = hostport::join_bare(&own.host, u32::from(own.port) + u32::from(PEER_PORT_OFFSET));
-    Ok(Member { replica, node, peer_address, client_address: hostport::join_bare(&own.host, own.port) })
+    Ok(Member {
+        replica,
+        node,
+        peer_address,
+        client_address: hostport::join_bare(&own.host, own.port),
+        is_vote_only: false,
+    })
 }
