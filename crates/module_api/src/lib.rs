@@ -20,7 +20,7 @@ mod reply;
 use keyspace::{ModuleType, ModuleValue};
 
 pub use across_shards::{AcrossShards, ReplyMerge};
-pub use args::Args;
+pub use args::{Args, ArgumentError, BadArgument};
 pub use budget::{Budget, BudgetCheck, MemoryCheck};
 pub use command::{Command, Handler, Keys, ReadFn, Rewrite, WriteFn};
 pub use error::{Error, NO_MEMORY, Outcome, TOO_SLOW};

@@ -195,7 +195,7 @@ impl Catalog {
         }
         let mut ranges = ArgumentRanges::default();
         let created = parse_stored(&old.command, &mut ranges).expect("it was parsed before");
-        let added: Vec<&[u8]> = args.rest().collect();
+        let added: Vec<&[u8]> = args.drain().collect();
         self.define(created.iter().chain(added))?;
         // The new words must not have become options of the last field.
         let is_extended = self.get(name)?.fields.get(old.fields.len());

@@ -12,7 +12,7 @@ use crate::Array;
 pub(super) fn set(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let (key, start) = (args.bytes()?, take_index(args)?);
     let end = start.checked_add(args.remaining() as u64).ok_or("ERR array index overflow")?;
-    reply.count(change(keyspace, context, key, "arset", |array| set_all(array, (start..end).zip(args.rest())))?);
+    reply.count(change(keyspace, context, key, "arset", |array| set_all(array, (start..end).zip(args.drain())))?);
     Ok(())
 }
 
@@ -27,7 +27,7 @@ pub(super) fn insert(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Con
     let start = keyspace.peek_module::<Array>(context, key).map_or(0, |array| array.cursor);
     let end = start.checked_add(args.remaining() as u64).ok_or("ERR insert index overflow")?;
     change(keyspace, context, key, "arinsert", |array| {
-        set_all(array, (start..end).zip(args.rest()));
+        set_all(array, (start..end).zip(args.drain()));
         array.cursor = end;
     })?;
     write_unsigned(end - 1, reply);
@@ -44,7 +44,7 @@ pub(super) fn insert_in_ring(
     let size = u64::try_from(size).ok().filter(|size| *size > 0).ok_or("ERR size must be positive")?;
     let cursor = change(keyspace, context, key, "arring", |array| {
         resize_ring(array, size);
-        for value in args.rest() {
+        for value in args.drain() {
             let index = array.cursor % size;
             array.set(index, value);
             array.cursor = index + 1;
@@ -94,7 +94,7 @@ pub(super) fn seek(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Conte
 
 pub(super) fn delete(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let key = args.bytes()?;
-    let ranges = args.rest().map(|text| parse_index(text).map(|index| index..=index)).collect::<Outcome<Vec<_>>>()?;
+    let ranges = args.drain().map(|text| parse_index(text).map(|index| index..=index)).collect::<Outcome<Vec<_>>>()?;
     write_unsigned(remove(keyspace, context, key, "ardel", &ranges)?, reply);
     Ok(())
 }

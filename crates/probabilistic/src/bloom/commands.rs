@@ -257,7 +257,7 @@ fn error_of(why: Refusal) -> &'static str {
 /// As in Redis, a key of another type contains nothing.
 fn exists(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let filter = keyspace.read_module::<BloomFilter>(context, args.bytes()?).unwrap_or_default();
-    args.rest().for_each(|item| reply.boolean(filter.is_some_and(|filter| filter.contains(item))));
+    args.drain().for_each(|item| reply.boolean(filter.is_some_and(|filter| filter.contains(item))));
     Ok(())
 }
 

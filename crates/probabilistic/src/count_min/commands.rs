@@ -112,7 +112,7 @@ fn read<'a>(keyspace: &'a Keyspace, context: &Context, key: &[u8]) -> Outcome<&'
 fn query(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let sketch = read(keyspace, context, args.bytes()?)?;
     reply.array(args.remaining());
-    args.rest().for_each(|item| reply.integer(sketch.estimate(item).into()));
+    args.drain().for_each(|item| reply.integer(sketch.estimate(item).into()));
     Ok(())
 }
 
@@ -124,7 +124,7 @@ fn merge(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply:
     if args.remaining() < count {
         return Err("CMS: wrong number of keys".into());
     }
-    let keys: Vec<_> = args.rest().take(count).collect();
+    let keys: Vec<_> = args.drain().take(count).collect();
     let has_weights = args.keyword("WEIGHTS");
     match (has_weights, args.remaining()) {
         (false, 1..) => return Err("CMS: wrong number of keys".into()),

@@ -102,7 +102,7 @@ fn merge(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply:
     if args.remaining() < count {
         return Err(args.wrong_arity());
     }
-    let (keys, mut wanted): (Vec<_>, _) = (args.rest().take(count).collect(), None);
+    let (keys, mut wanted): (Vec<_>, _) = (args.drain().take(count).collect(), None);
     while !args.is_empty() {
         if args.keyword("COMPRESSION") {
             wanted = Some(compression(args)?);

@@ -63,7 +63,7 @@ fn reserve(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, repl
 
 fn add(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let key = args.bytes()?;
-    add_items(keyspace, context, key, &args.rest().map(|item| (item, 1)).collect::<Vec<_>>(), reply)
+    add_items(keyspace, context, key, &args.drain().map(|item| (item, 1)).collect::<Vec<_>>(), reply)
 }
 
 fn increment(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
@@ -109,14 +109,14 @@ fn read<'a>(keyspace: &'a Keyspace, context: &Context, key: &[u8]) -> Outcome<&'
 fn query(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let top = read(keyspace, context, args.bytes()?)?;
     reply.array(args.remaining());
-    args.rest().for_each(|item| reply.boolean(top.contains(item)));
+    args.drain().for_each(|item| reply.boolean(top.contains(item)));
     Ok(())
 }
 
 fn count(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let top = read(keyspace, context, args.bytes()?)?;
     reply.array(args.remaining());
-    args.rest().for_each(|item| reply.integer(top.count(item).into()));
+    args.drain().for_each(|item| reply.integer(top.count(item).into()));
     Ok(())
 }
 

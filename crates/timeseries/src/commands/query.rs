@@ -127,7 +127,7 @@ impl<'a> Selection<'a> {
 fn take_until<'a>(args: &mut Args<'a>, keywords: &[&str]) -> Vec<&'a [u8]> {
     let is_keyword = |word: &[u8]| keywords.iter().any(|keyword| word.eq_ignore_ascii_case(keyword.as_bytes()));
     let count = args.clone().rest().take_while(|word| !is_keyword(word)).count();
-    args.rest().take(count).collect()
+    args.drain().take(count).collect()
 }
 
 fn for_each_match(
@@ -148,7 +148,7 @@ fn for_each_match(
 }
 
 fn collect_keys(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records: &mut Records<'_>) -> Outcome {
-    for_each_match(&Filter::parse(args.rest())?, keyspace, context, records, |_, _| Ok(Vec::new()))
+    for_each_match(&Filter::parse(args.drain())?, keyspace, context, records, |_, _| Ok(Vec::new()))
 }
 
 fn write_keys(_args: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply: &mut Reply) -> Outcome {

@@ -113,7 +113,7 @@ pub(super) fn parse_aggregators(args: &mut Args<'_>) -> Outcome<(Vec<Kind>, u64)
 
 fn parse_times(args: &mut Args<'_>) -> Outcome<Vec<u64>> {
     let mut times: Vec<u64> = args.clone().rest().map_while(parse_timestamp).collect();
-    args.rest().take(times.len()).for_each(drop);
+    args.drain().take(times.len()).for_each(drop);
     times.sort_unstable();
     if times.is_empty() { Err("ERR TSDB: FILTER_BY_TS one or more arguments are missing".into()) } else { Ok(times) }
 }
