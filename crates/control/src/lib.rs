@@ -38,6 +38,10 @@ mod clock;
 mod cluster;
 mod control_plane;
 mod failover;
+#[rustfmt::skip]
+#[allow(clippy::all, unreachable_pub, unused_qualifications, reason = "generated from proto/")]
+#[path = "generated/cairn.peer.v1.rs"]
+mod generated;
 mod identity;
 mod lifecycle;
 mod migration;

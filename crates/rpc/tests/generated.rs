@@ -13,7 +13,12 @@ const PROTO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../proto");
 
 #[test]
 fn generated_code_is_current() {
-    generate("rpc", "peer", configure().bytes("."));
+    // `rpc` gets the service with its message, which is the first one, and `control` gets the other messages.
+    let peer = protox::compile(["peer.proto"], [PROTO]).unwrap();
+    let skip = |builder: Builder, name: &str| builder.extern_path(format!(".cairn.peer.v1.{name}"), "()");
+    let of_control = peer.file[0].message_type[1..].iter().map(|message| message.name());
+    generate("rpc", "peer", of_control.fold(configure().bytes("."), skip));
+    generate("control", "peer", skip(configure().build_client(false).build_server(false), "Message"));
     let with_json = "#[derive(serde::Serialize, serde::Deserialize)] #[serde(default)]";
     let mut messages = configure().build_client(false).build_server(false).message_attribute(".", with_json);
     let mut described = protox::compile(["admin.proto"], [PROTO]).unwrap();

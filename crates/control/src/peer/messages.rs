@@ -1,8 +1,8 @@
 //! The messages that nodes exchange, besides those of Raft groups.
 
-mod check;
-mod codec;
+mod compat;
 mod fields;
+mod proto;
 
 use bytes::Bytes;
 use raft::{GroupId, LogId, Member, NodeId, ReplicaId};

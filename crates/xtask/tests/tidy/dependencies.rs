@@ -244,7 +244,7 @@ const ROWS: &[Row] = &[
         name: "control",
         uses: &["hostport", "slot", "topology", "raft", "platform", "shard", "config"],
         tests_use: &[],
-        libraries: &["tokio", "bytes", "tracing", "parking_lot"],
+        libraries: &["prost", "tokio", "bytes", "tracing", "parking_lot"],
         pure: false,
     },
     Row { name: "admin_api", uses: &[], tests_use: &[], libraries: &["prost", "serde"], pure: false },

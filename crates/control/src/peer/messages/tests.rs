@@ -1,4 +1,4 @@
-use super::codec::VERSION;
+use super::compat::VERSION;
 use super::*;
 use crate::upgrade::formats::Formats;
 

@@ -1,4 +1,5 @@
-//! Encodes and decodes requests and answers.
+//! Encodes and decodes the requests and answers that version 0.3.0 knows. All later ones share the kind [`PROTO`], and
+//! are declared in `peer.proto` (`proto.rs`).
 //!
 //! ```text
 //! u8 0xfe | u8 version, 1 | u8 kind | fields
@@ -16,6 +17,7 @@ use crate::recovery::state::Recoveries;
 use crate::upgrade::formats::{Formats, NodeFormats};
 
 pub(super) const VERSION: u8 = 1;
+const PROTO: u8 = 100;
 
 impl Request {
     pub(crate) fn encode(&self) -> Bytes {
@@ -75,11 +77,13 @@ impl Request {
             Self::Users(group, users) => out.about_bytes(45, *group, users),
             Self::Follow(member) => out.with_member(70, member),
             Self::Profile => out.u8(71),
-            Self::FreeMemory => out.u8(75),
-            Self::SecondMaster { group, sender, leads } => out.second_master(*group, sender, *leads),
-            Self::Membership { group, index } => out.about_number(77, *group, *index),
-            Self::Health(group) => out.about(73, *group),
-            Self::Check { group, id, version, query } => out.check(*group, *id, *version, query),
+            Self::Health(_)
+            | Self::FreeMemory
+            | Self::SecondMaster { .. }
+            | Self::Membership { .. }
+            | Self::Check { .. } => {
+                out.with_bytes(PROTO, &self.to_proto());
+            }
             Self::Promote(group) => out.about(72, *group),
             Self::NodeAddress(cluster, node, address) => {
                 out.about_bytes(13, *cluster, &node.0);
@@ -135,14 +139,8 @@ impl Request {
             46 => Self::ModulesVersion,
             70 => Self::Follow(read.member()?),
             71 => Self::Profile,
-            75 => Self::FreeMemory,
-            76 => Self::SecondMaster { group: read.group()?, sender: read.text()?, leads: read.flag()? },
-            77 => Self::Membership { group: read.group()?, index: read.u64()? },
             72 => Self::Promote(read.group()?),
-            73 => Self::Health(read.group()?),
-            74 => {
-                Self::Check { group: read.group()?, id: read.u64()?, version: read.u8()?, query: read.check_query()? }
-            }
+            PROTO => Self::from_proto(read.rest())?,
             13 => Self::NodeAddress(read.group()?, NodeId(read.array()?), read.text()?),
             12 => Self::IsMember(read.group()?, ReplicaId(read.u64()?)),
             11 => {
@@ -177,9 +175,7 @@ impl Answer {
             Self::Configured(outcome) => out.with_bytes(41, outcome),
             Self::Profile(profile) => out.profile(profile),
             Self::Recoveries(known) => out.recoveries(known),
-            Self::Health { capacity_bytes, data_bytes, report } => out.health([*capacity_bytes, *data_bytes], *report),
-            Self::Check(reply) => out.check_reply(reply),
-            Self::SecondMaster { address, serves } => out.with_flag(18, address, *serves),
+            Self::Health { .. } | Self::Check(_) | Self::SecondMaster { .. } => out.with_bytes(PROTO, &self.to_proto()),
             Self::NotNow => out.with_text(2, ""),
             Self::Refused(why) => out.with_text(3, why),
             Self::LacksCapacity(why) => out.with_text(13, why),
@@ -270,9 +266,7 @@ impl Answer {
             20 => Self::Report(read.rest()),
             41 => Self::Configured(read.rest()),
             15 => Self::Recoveries(read.recoveries()?),
-            16 => Self::Health { capacity_bytes: read.u64()?, data_bytes: read.u64()?, report: read.report()? },
-            17 => Self::Check(read.check_reply()?),
-            18 => Self::SecondMaster { address: read.text()?, serves: read.flag()? },
+            PROTO => Self::from_proto(read.rest())?,
             14 => Self::Profile(read.profile()?),
             10 => Self::Acknowledged(if read.flag()? { Some(read.log_id()?) } else { None }),
             _ => return None,
@@ -354,31 +348,9 @@ impl Writer {
         self.text(text);
     }
 
-    fn with_flag(&mut self, tag: u8, text: &str, flag: bool) {
-        self.with_text(tag, text);
-        self.u8(u8::from(flag));
-    }
-
-    fn second_master(&mut self, group: GroupId, sender: &str, leads: bool) {
-        self.about_text(76, group, sender);
-        self.u8(u8::from(leads));
-    }
-
     fn with_member(&mut self, kind: u8, member: &Member) {
         self.u8(kind);
         self.member(member);
-    }
-
-    fn health(&mut self, sizes: [u64; 2], report: shard::VoterReport) {
-        self.u8(16);
-        sizes.into_iter().for_each(|bytes| self.u64(bytes));
-        self.bytes(&[u8::from(report.is_fit), report.unreached_count]);
-    }
-
-    fn check(&mut self, group: GroupId, id: u64, version: u8, query: &shard::CheckQuery) {
-        self.about_number(74, group, id);
-        self.u8(version);
-        self.check_query(query);
     }
 
     fn profile(&mut self, profile: &Profile) {
@@ -427,10 +399,6 @@ impl Writer {
 impl<'a> Reader<'a> {
     fn open(bytes: &'a [u8]) -> Option<Self> {
         Self::versioned(bytes, VERSION)
-    }
-
-    fn report(&mut self) -> Option<shard::VoterReport> {
-        Some(shard::VoterReport { is_fit: self.flag()?, unreached_count: self.u8()? })
     }
 
     fn profile(&mut self) -> Option<Profile> {

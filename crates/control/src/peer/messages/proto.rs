@@ -1,0 +1,119 @@
+//! Converts requests and answers to and from the messages of `peer.proto`.
+
+use bytes::Bytes;
+use prost::Message as _;
+use raft::GroupId;
+use shard::{CheckProgress, CheckQuery, CheckReply, KeyDigest, VoterReport};
+
+use super::{Answer, Request};
+use crate::generated::check_request::Query;
+use crate::generated::{self as proto, Empty, Numbers};
+
+const RELEASED: &str = "compat.rs encodes the messages of released versions";
+
+impl Request {
+    pub(super) fn to_proto(&self) -> Vec<u8> {
+        use proto::request::Kind;
+        let bytes = |group: GroupId| group.0.to_be_bytes().to_vec();
+        let kind = match self.clone() {
+            Self::Health(group) => Kind::Health(bytes(group)),
+            Self::FreeMemory => Kind::FreeMemory(Empty {}),
+            Self::SecondMaster { group, sender, leads } => {
+                Kind::SecondMaster(proto::SecondMasterRequest { group: bytes(group), sender, leads })
+            }
+            Self::Membership { group, index } => {
+                Kind::Membership(proto::MembershipRequest { group: bytes(group), index })
+            }
+            Self::Check { group, id, version, query } => {
+                let query = Some(match query {
+                    CheckQuery::Digest => Query::Digest(Empty {}),
+                    CheckQuery::Buckets => Query::Buckets(Empty {}),
+                    CheckQuery::Keys(buckets) => {
+                        Query::Keys(Numbers { all: buckets.into_iter().map(u64::from).collect() })
+                    }
+                });
+                Kind::Check(proto::CheckRequest { group: bytes(group), id, version: version.into(), query })
+            }
+            _ => unreachable!("{RELEASED}"),
+        };
+        proto::Request { kind: Some(kind) }.encode_to_vec()
+    }
+
+    pub(super) fn from_proto(bytes: Bytes) -> Option<Self> {
+        use proto::request::Kind;
+        let id_of = |group: Vec<u8>| Some(GroupId(u128::from_be_bytes(group.try_into().ok()?)));
+        Some(match proto::Request::decode(bytes).ok()?.kind? {
+            Kind::Health(group) => Self::Health(id_of(group)?),
+            Kind::FreeMemory(_) => Self::FreeMemory,
+            Kind::SecondMaster(proto::SecondMasterRequest { group, sender, leads }) => {
+                Self::SecondMaster { group: id_of(group)?, sender, leads }
+            }
+            Kind::Membership(proto::MembershipRequest { group, index }) => {
+                Self::Membership { group: id_of(group)?, index }
+            }
+            Kind::Check(proto::CheckRequest { group, id, version, query }) => {
+                let query = match query? {
+                    Query::Digest(_) => CheckQuery::Digest,
+                    Query::Buckets(_) => CheckQuery::Buckets,
+                    Query::Keys(Numbers { all }) => {
+                        CheckQuery::Keys(all.into_iter().map(u16::try_from).collect::<Result<_, _>>().ok()?)
+                    }
+                };
+                Self::Check { group: id_of(group)?, id, version: version.try_into().ok()?, query }
+            }
+        })
+    }
+}
+
+impl Answer {
+    pub(super) fn to_proto(&self) -> Vec<u8> {
+        use proto::answer::Kind;
+        let kind = match self.clone() {
+            Self::Health { capacity_bytes, data_bytes, report: VoterReport { is_fit, unreached_count } } => {
+                Kind::Health(proto::Health {
+                    capacity_bytes,
+                    data_bytes,
+                    is_fit,
+                    unreached_count: unreached_count.into(),
+                })
+            }
+            Self::SecondMaster { address, serves } => Kind::SecondMaster(proto::SecondMaster { address, serves }),
+            Self::Check(CheckReply::Running(CheckProgress { done_keys, total_keys, steps })) => {
+                Kind::CheckRunning(proto::CheckProgress { done_keys, total_keys, steps })
+            }
+            Self::Check(CheckReply::Abandoned(why)) => Kind::CheckAbandoned(why),
+            Self::Check(CheckReply::Digest(digest, damage)) => Kind::Digest(proto::Digest { digest, damage }),
+            Self::Check(CheckReply::Buckets(digests)) => Kind::BucketDigests(Numbers { all: digests.to_vec() }),
+            Self::Check(CheckReply::Keys(keys)) => {
+                let key =
+                    |KeyDigest { database, name, digest }| proto::KeyDigest { database: database.into(), name, digest };
+                Kind::KeyDigests(proto::KeyDigests { all: keys.into_iter().map(key).collect() })
+            }
+            _ => unreachable!("{RELEASED}"),
+        };
+        proto::Answer { kind: Some(kind) }.encode_to_vec()
+    }
+
+    pub(super) fn from_proto(bytes: Bytes) -> Option<Self> {
+        use proto::answer::Kind;
+        Some(match proto::Answer::decode(bytes).ok()?.kind? {
+            Kind::Health(proto::Health { capacity_bytes, data_bytes, is_fit, unreached_count }) => {
+                let report = VoterReport { is_fit, unreached_count: unreached_count.try_into().ok()? };
+                Self::Health { capacity_bytes, data_bytes, report }
+            }
+            Kind::SecondMaster(proto::SecondMaster { address, serves }) => Self::SecondMaster { address, serves },
+            Kind::CheckRunning(proto::CheckProgress { done_keys, total_keys, steps }) => {
+                Self::Check(CheckReply::Running(CheckProgress { done_keys, total_keys, steps }))
+            }
+            Kind::CheckAbandoned(why) => Self::Check(CheckReply::Abandoned(why)),
+            Kind::Digest(proto::Digest { digest, damage }) => Self::Check(CheckReply::Digest(digest, damage)),
+            Kind::BucketDigests(Numbers { all }) => Self::Check(CheckReply::Buckets(all.into())),
+            Kind::KeyDigests(keys) => {
+                let key = |proto::KeyDigest { database, name, digest }| {
+                    Some(KeyDigest { database: database.try_into().ok()?, name, digest })
+                };
+                Self::Check(CheckReply::Keys(keys.all.into_iter().map(key).collect::<Option<_>>()?))
+            }
+        })
+    }
+}
