@@ -203,9 +203,10 @@ impl Restore<'_> {
 
     fn refuse_missing(&self, missing: &SlotSet) -> anyhow::Result<()> {
         if missing.overlaps(&self.slots) && !self.arguments.allow_partial {
+            let other_time = self.to_ms.map_or("", |_| "Or choose a time that `cairn-admin backups` lists. ");
             bail!(
                 "no backup has the slots {missing}. Name further directories: what other nodes have rescued, or older backups. \
-                 --allow-partial restores the rest without these slots. Nothing was changed"
+                 {other_time}--allow-partial restores the rest without these slots. Nothing was changed"
             );
         }
         Ok(())
