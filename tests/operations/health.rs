@@ -555,3 +555,14 @@ fn long_the_status_keeps_its_promise_for_more_seeds() {
         play_faults(setup, seed, 7);
     }
 }
+
+#[test]
+fn an_announced_address_that_the_cluster_holds_back_is_a_problem() {
+    let nodes = Nodes::create_with(3, 0, &[&format!("admin-port {FREE_PORT}")]);
+    let admin = Admin::of(&nodes.list);
+    let announce = |port: u16| nodes.client(0).run(&format!("CONFIG SET cluster-announce-port {port}"));
+    assert_eq!(announce(nodes.list[1].port), Value::ok());
+    admin.await_status(5, "is set to announce the address of");
+    assert_eq!(announce(0), Value::ok());
+    admin.await_well();
+}

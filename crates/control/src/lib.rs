@@ -66,6 +66,7 @@ pub use cluster::{Cluster, Decision, Meet, Meta, Routes, TopologyObserver, Undec
 pub use control_plane::{ControlPlane, ControlPlaneOptions};
 pub use failover::profile::Profile;
 pub use failover::sentinels::Votes;
+pub use identity::duplicates::held_back_address;
 pub use identity::local_node::ManifestStore;
 pub use identity::manifest::Peering;
 pub use lifecycle::Failure;

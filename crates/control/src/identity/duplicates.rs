@@ -128,6 +128,15 @@ fn shares_address(one: &Endpoint, other: &Endpoint) -> bool {
             || is_same(one.peer_port, other.peer_port))
 }
 
+/// The address that this node is set to announce, if the cluster holds it back because another node has it.
+pub fn held_back_address(node: &ControlPlane) -> Option<String> {
+    let topology = node.cluster()?.topology()?;
+    let (wanted, known) = (node.endpoint(), &topology.nodes().get(&NodeId(node.id().0))?.endpoint);
+    let is_rival = |other: &Endpoint| shares_address(&wanted, other) && !shares_address(known, other);
+    let rival = topology.nodes().values().map(|other| &other.endpoint).find(|other| is_rival(other))?;
+    Some(hostport::join(&rival.ip, rival.client_port()))
+}
+
 /// Checks whether another node already answers at the `endpoint` that `who` wants. If so, informs that node of the
 /// claim, and returns the reason for a refusal. Returns `None` if the endpoint is free or no node answers.
 pub(crate) async fn is_taken(

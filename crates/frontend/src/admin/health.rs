@@ -61,6 +61,10 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
     }
     found.extend(of_tls_files(node));
     found.extend(of_next_start(node));
+    if let Some(address) = control::held_back_address(&node.control) {
+        let text = format!("is set to announce the address of {address}, and takes it once that node stops");
+        found.push(problem("member", text, "correct its cluster-announce-ip, -port, -tls-port or -bus-port"));
+    }
     if certificate_seconds(node) == Some(0) {
         let advice = "renew it: new TLS connections fail. `INFO tls` there shows which one";
         let expired = problem("certificate", "has an expired certificate".to_owned(), advice);
@@ -312,7 +316,8 @@ pub(super) fn needed_nodes(node: &Service, replica: &Arc<Replica>) -> Option<(Ve
     }
     let mut others = status.voters.values().filter(is_other).peekable();
     let has_no_successor = others.peek().is_some() && others.all(|member| !node.control.may_serve(group.id(), member));
-    has_no_successor.then(|| (vec![node.control.id()], "all of its replicas have priority 0"))
+    has_no_successor
+        .then(|| (vec![node.control.id()], "all of its replicas have priority 0 or cluster-replica-no-failover"))
 }
 
 fn of_availability(node: &Service, replica: &Arc<Replica>) -> Option<Problem> {
@@ -327,7 +332,9 @@ fn of_availability(node: &Service, replica: &Arc<Replica>) -> Option<Problem> {
         let (_, why) = needed_nodes(node, replica).filter(|_| replica.shard.applied.serves_any())?;
         let role = if replica.leads() { "leads" } else { "has a replica of" };
         let text = format!("{role} shard {}, which one failure would stop: {why}", short_id(&id));
-        Problem { allows_restart: true, ..problem("member", text, "change that setting, or add a replica") }
+        let advice =
+            if is_paused(node) { "wait, or send CLIENT UNPAUSE" } else { "change that setting, or add a replica" };
+        Problem { allows_restart: true, ..problem("member", text, advice) }
     };
     Some(Problem { shard: id, ..found })
 }
