@@ -96,6 +96,7 @@ fn the_trail_says_who_did_what() {
         "command set default pay:3 ok",
         "command lpop default pay:1 error WRONGTYPE",
         "config config|set default masteruser ok",
+        "command set default pay:4 called",
         "command eval default pay:4 ok",
         "command eval default pay:5 error ERR",
         "command blpop default pay:none ok",

@@ -10,5 +10,6 @@ pub(crate) mod acl_log;
 pub(crate) mod audit;
 pub(crate) mod job_logins;
 pub(crate) mod login_throttle;
+pub(crate) mod script_audit;
 pub(crate) mod state;
 pub(crate) mod unauthenticated;

@@ -12,20 +12,21 @@ use adapters::sentinel::SentinelState;
 use config::{Config, is_secret};
 use control::{ControlPlane, Subscribers, TopologyObserver};
 use platform::tasks::Spawner;
-use platform::{Certificates, Connect, CreateFile, NodeThread, ReadFile, Socket, Threads};
+use platform::{Certificates, Connect, CreateFile, DynClock, NodeThread, ReadFile, Socket, Threads};
 use proxy::ProxyNode;
 use proxy::backend::Backend;
 use proxy::host::BackendClient;
 use proxy::message::Run;
 use raft::Clock;
 use resp::ErrorLine;
-use shard::{Inbox, Module, ReplicaHost, Stats, StatsHooks};
+use shard::{Inbox, Module, ReplicaHost, ScriptAudit, Stats, StatsHooks};
 use tokio::sync::mpsc;
 
 use crate::admin::jobs::Launcher;
 use crate::admin::{agent, readiness};
 use crate::auth::acl_log::AclRefusals;
 use crate::auth::audit::AuditTrail;
+use crate::auth::script_audit::ScriptLines;
 use crate::auth::state::AuthState;
 use crate::client::pause::Pause;
 use crate::client::registry::Clients;
@@ -67,7 +68,7 @@ pub struct System {
     /// The TLS certificates of the process, for INFO.
     pub certificates: Certificates,
     /// Reads the configuration as the next start would. The error says why that start would not serve the data.
-    pub check_configuration: fn(&Config) -> Result<(), String>,
+    pub check_configuration: fn(&Config) -> io::Result<()>,
 }
 
 /// The client-side state of a node that is starting. The node's replicas get handles to parts of it.
@@ -87,10 +88,16 @@ pub struct Setup {
 
 impl Setup {
     /// Prepares for this many I/O threads.
-    pub fn new(config: &Config, io_threads: usize, memory: MemoryProbe, audit: Arc<AuditTrail>) -> Self {
+    pub fn new(
+        config: &Config,
+        io_threads: usize,
+        memory: MemoryProbe,
+        audit: Arc<AuditTrail>,
+        clock: &DynClock,
+    ) -> Self {
         let clients = Arc::new(Clients::default());
         let acl_log = Arc::new(AclRefusals::new(&clients, config));
-        let stats = Arc::new(Stats::new(stats_hooks(&clients, &acl_log)));
+        let stats = Arc::new(Stats::new(stats_hooks(&clients, &acl_log, &audit, config, clock)));
         configure_stats(&stats, config);
         stats.memory.set_probe(memory.sample);
         let subscriber_index = Arc::new(SubscriberIndex::new(io_threads));
@@ -147,8 +154,19 @@ impl Setup {
 }
 
 /// Builds the callbacks that the statistics need: to look up a client's name, to tell which directives are secret, and
-/// to record the commands that ACL rules deny to a script.
-fn stats_hooks(clients: &Arc<Clients>, acl_log: &Arc<AclRefusals>) -> StatsHooks {
+/// to record the commands of scripts in ACL LOG and the audit log.
+fn stats_hooks(
+    clients: &Arc<Clients>,
+    acl_log: &Arc<AclRefusals>,
+    audit: &Arc<AuditTrail>,
+    config: &Config,
+    clock: &DynClock,
+) -> StatsHooks {
+    let (audit, config, clock, callers) = (Arc::clone(audit), config.clone(), clock.clone(), Arc::clone(clients));
+    let audit_script = move |client| {
+        let lines = || ScriptLines::new(Arc::clone(&audit), config.current(), callers.get(client), clock.wall_ms());
+        audit.is_on().then(|| -> Box<dyn ScriptAudit> { Box::new(lines()) })
+    };
     let check_blocked = Some(acl_log.check_blocked());
     let (clients, acl_log) = (Arc::clone(clients), Arc::clone(acl_log));
     let denied = move |client: u64, user: &User, reason: Reason, object: &[u8]| {
@@ -158,6 +176,7 @@ fn stats_hooks(clients: &Arc<Clients>, acl_log: &Arc<AclRefusals>) -> StatsHooks
         client: Box::new(move |id| clients.address_and_name(id)),
         is_secret,
         denied: Box::new(denied),
+        audit_script: Box::new(audit_script),
         check_blocked,
     }
 }

@@ -94,7 +94,7 @@ impl Node {
     /// Starts a node's threads. Returns at once; see [`Self::becomes_ready`].
     pub fn start(start: Start) -> io::Result<Self> {
         let Start { config, log_store, network, threads, memory, system, audit, .. } = start;
-        let setup = Setup::new(&config, threads.io_threads(), memory, audit);
+        let setup = Setup::new(&config, threads.io_threads(), memory, audit, &clock);
         let workers = Workers::start(&threads)?;
         let (run, run_id) = draw_run_id(&*start.random);
         let resources = ReplicaResources {

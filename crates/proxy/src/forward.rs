@@ -82,7 +82,7 @@ pub struct Forwarder {
     /// The value of `proxy-split-commands`.
     pub splits: bool,
     /// The user of the client's scripts, if that user is restricted.
-    pub caller: Option<Caller>,
+    pub caller: Caller,
 }
 
 /// The command parts that go to one shard in a round.

@@ -114,8 +114,8 @@ pub use scripts::call_log::{CallLog, LoggedCall};
 pub use scripts::running::{ListedScript, RunningScript, RunningScripts};
 pub use scripts::suspended::{ProxiedCall, ScriptFailure, ScriptRequest, ScriptResult, SuspendedScript};
 pub use scripts::{
-    Caller, CallerRules, DeniedCallback, FUNCTIONS_CHANGED, Functions, NO_SCRIPT, ReadCall, ReadCallback, ReadOutcome,
-    ReadStop, ResolvedScript, ScriptHash, ScriptScope, ScriptTable, ScriptView, Scripts, check_script, load_library,
+    Caller, CallerRules, FUNCTIONS_CHANGED, Functions, NO_SCRIPT, ReadCall, ReadCallback, ReadOutcome, ReadStop,
+    ResolvedScript, ScriptHash, ScriptScope, ScriptTable, ScriptView, Scripts, check_script, load_library,
     log_module_line, parse_hash, restore_libraries, restore_library, run_as_read, show_hash,
 };
 pub use sealer::seal_batches;
@@ -138,8 +138,8 @@ pub use state::settings::{EvictionPolicy, Fsync, ShardSettings};
 pub use state::users::{SharedUsers, USERS_CHANGED};
 pub use state_machine::{BlockingRead, FeedCopy, LocalWrite, OnSettings, StateMachine, entry_check};
 pub use stats::{
-    CommandLog, Distribution, ExecutedCommand, Histogram, HotKeysOptions, HotKeysReport, IoCounters, ScriptDeniedHook,
-    Stats, StatsHooks, Tally, Totals, vm_bytes,
+    CommandLog, Distribution, ExecutedCommand, Histogram, HotKeysOptions, HotKeysReport, IoCounters, ScriptAudit,
+    ScriptDeniedHook, Stats, StatsHooks, Tally, Totals, vm_bytes,
 };
 pub use transaction::codec::{Field, take_database, take_field};
 pub use transaction::history::{TransactionEvent, TransactionHistory, TransactionStep};

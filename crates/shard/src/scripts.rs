@@ -32,7 +32,7 @@ use wasm_modules::Modules;
 
 use crate::entry::{SCRIPTS_FORMAT, SEMANTICS_FORMAT};
 
-pub use callers::{Caller, CallerRules, DeniedCallback};
+pub use callers::{Caller, CallerRules};
 pub(crate) use callers::{NO_RULES, take_caller};
 pub(crate) use engine::{MEMORY_BYTES_MAX, OUT_OF_MEMORY, renew_engine, with_engine};
 pub use engine::{check_script, load_library, restore_libraries, restore_library};

@@ -94,8 +94,20 @@ pub struct StatsHooks {
     pub is_secret: fn(&[u8]) -> bool,
     /// Called when the ACL denies a command in a client's script. Gets the client's id.
     pub denied: Box<ScriptDeniedHook>,
+    /// Begins to audit a script of this client; `None` while the audit log is off.
+    pub audit_script: Box<dyn Fn(u64) -> Option<Box<dyn ScriptAudit>> + Send + Sync>,
     /// Checks that a blocked client still has the permission for its command.
     pub check_blocked: Option<Arc<CheckPermissions>>,
+}
+
+/// Collects the audit lines of one run of a script. A run that is repeated or undone is dropped without any line.
+pub trait ScriptAudit {
+    /// Records a command that the script is about to run.
+    fn record_call(&mut self, spec: &Spec, arguments: Arguments<'_>);
+    /// Records a command that the user may not run.
+    fn record_refusal(&mut self, spec: &Spec, arguments: Arguments<'_>);
+    /// Writes the lines.
+    fn write(self: Box<Self>);
 }
 
 /// Runs INFO with these arguments.
@@ -111,6 +123,7 @@ impl Default for StatsHooks {
             client: Box::new(|_| <(String, String)>::default()),
             is_secret: |_| false,
             denied: Box::new(|_, _, _, _| ()),
+            audit_script: Box::new(|_| None),
             check_blocked: None,
         }
     }
@@ -195,6 +208,10 @@ impl Stats {
     /// Reports that the ACL denied a command in a script of this client.
     pub(crate) fn denied(&self, client: u64, user: &User, reason: Reason, object: &[u8]) {
         (self.names.denied)(client, user, reason, object);
+    }
+
+    pub(crate) fn audit_script(&self, client: u64) -> Option<Box<dyn ScriptAudit>> {
+        (self.names.audit_script)(client)
     }
 
     /// The address of a client; empty if it has disconnected.

@@ -13,7 +13,9 @@ mod line;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use commands::Spec;
 use parking_lot::{Condvar, Mutex};
+use resp::Arguments;
 
 use crate::client::registry::Client;
 pub use line::Line;
@@ -126,6 +128,11 @@ impl Client {
         let line = Line::new(now_ms, event).number("client", self.id).text("address", &self.address);
         line.text_unless_empty("certificate", self.certificate.get().map_or("", String::as_str))
     }
+}
+
+/// The names of the keys of a command.
+pub(crate) fn names_of_keys<'a>(spec: &Spec, arguments: Arguments<'a>) -> impl Iterator<Item = &'a [u8]> {
+    spec.keys(arguments).into_iter().flatten().filter_map(move |position| arguments.get(position))
 }
 
 #[cfg(test)]

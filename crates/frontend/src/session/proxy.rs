@@ -313,7 +313,7 @@ impl Session {
             reply_bytes_max: None,
             has_dropped_reply: false,
             splits: self.proxy.splits,
-            caller: self.login.caller(&self.node, &self.client, true),
+            caller: self.login.caller(&self.client, true),
         }
     }
 }

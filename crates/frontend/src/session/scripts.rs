@@ -230,7 +230,7 @@ impl Session {
             is_brief: true,
             seed,
             refusal,
-            caller: self.login.caller(&self.node, &self.client, !remember),
+            caller: self.login.caller(&self.client, !remember),
             no_touch: self.context.is_no_touch(),
             watch: halt_after(&self.node, SLICE_NS),
             on_read: recorder.on_read.clone(),
@@ -388,7 +388,7 @@ impl Session {
                 script_write_refusal(&self.node, &self.replica, &self.login, &self.limits.min_replicas, spec, false)
                     .unwrap_or(shard::READONLY),
             ),
-            caller: self.login.caller(&self.node, &self.client, true),
+            caller: self.login.caller(&self.client, true),
             no_touch: self.context.is_no_touch(),
             watch: halt_after(&self.node, QUEUED_NS),
             on_read,

@@ -41,7 +41,7 @@ pub(crate) struct Coordinator<'a> {
 
 impl<'a> Coordinator<'a> {
     /// `caller` is the user of the client's scripts, if that user is restricted.
-    pub(crate) fn new(sender: StepSender<'a>, client: u64, caller: Option<Caller>) -> Self {
+    pub(crate) fn new(sender: StepSender<'a>, client: u64, caller: Caller) -> Self {
         let (scripts, published) = (Scripts::new(client, caller), Vec::new());
         Self { sender, client, tracks_reads: false, has_waited: false, scripts, published, spans_shards: false }
     }
@@ -119,7 +119,7 @@ impl<'a> Coordinator<'a> {
         .await;
         let Executor { attempt, results, .. } = executor;
         for mut script in results.into_iter().filter(|_| result.is_ok()) {
-            script.report_denied();
+            script.report(&attempt.sender.node.stats);
             self.published.append(&mut script.published);
         }
         // A commit that fails for a conflict may have been too slow for its lease.

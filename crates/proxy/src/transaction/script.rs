@@ -45,7 +45,7 @@ const OUT_OF_MEMORY: &str = "ERR the script was undone: it needs more memory tha
 pub(super) struct Scripts {
     client: u64,
     /// The user who runs the scripts, if that user is restricted.
-    caller: Option<Caller>,
+    caller: Caller,
     /// The bodies that a shard has cached.
     bodies: BTreeMap<ScriptHash, Bytes>,
     /// The functions, once a shard has confirmed their version.
@@ -58,7 +58,7 @@ pub(super) struct Scripts {
 type Found = Result<ResolvedScript, ErrorLine>;
 
 impl Scripts {
-    pub(super) fn new(client: u64, caller: Option<Caller>) -> Self {
+    pub(super) fn new(client: u64, caller: Caller) -> Self {
         Self { client, caller, bodies: BTreeMap::new(), functions: None, is_large: false }
     }
 

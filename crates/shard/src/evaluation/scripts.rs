@@ -36,19 +36,16 @@ impl<'a> Evaluation<'a> {
         &mut self,
         head: CommandHead,
         arguments: Arguments<'_>,
-    ) -> Result<(Bytes, Option<Caller>), Stop> {
+    ) -> Result<(Bytes, Caller), Stop> {
+        let client = (!self.is_dry_run()).then_some(self.client.route.client);
         if !head.has_rules {
-            return Ok((self.staged.slice_ref(arguments.raw()), None));
+            return Ok((self.staged.slice_ref(arguments.raw()), Caller { user: None, client }));
         }
         let found = scripts::take_caller(&mut self.callers, arguments);
         let (user, own) = found.ok_or_else(|| Stop::Refused(scripts::NO_RULES.into()))?;
         let mut raw = Vec::new();
         resp::write_command(&mut raw, arguments.between(0..own));
-        let stats = Arc::clone(&self.shard.stats.node);
-        let client = self.client.route.client;
-        let denied: scripts::DeniedCallback =
-            Arc::new(move |user, reason, object| stats.denied(client, user, reason, object));
-        Ok((raw.into(), Some(Caller { user, denied: (!self.is_dry_run()).then_some(denied) })))
+        Ok((raw.into(), Caller { user: Some(user), client }))
     }
 
     fn scope(&self) -> ScriptScope<'a> {
@@ -62,7 +59,7 @@ impl<'a> Evaluation<'a> {
         &mut self,
         (spec, run): (&Spec, ScriptRun),
         (mut head, arguments): (CommandHead, Arguments<'_>),
-        caller: Option<Caller>,
+        caller: Caller,
         admission: Admission,
         reply: &mut Reply,
     ) -> Result<(), Stop> {
@@ -85,7 +82,7 @@ impl<'a> Evaluation<'a> {
         run: ScriptRun,
         call: ScriptCall<'_>,
         head: CommandHead,
-        caller: Option<Caller>,
+        caller: Caller,
         reply: &mut Reply,
     ) -> Result<(), Stop> {
         let scope = self.scope();
@@ -101,7 +98,7 @@ impl<'a> Evaluation<'a> {
             .map_err(|why| Stop::Refused(why.into()))?
             .limited_to(if scope.is_proxied { ALL_DATABASES } else { self.header.databases })
             .under(self.semantics)
-            .of_caller(caller);
+            .of_caller(caller, &self.shard.stats.node);
         self.dry_run.iter_mut().for_each(DryRun::begin_script);
         // `allow-oom` overrides only a memory shortage.
         let refusal = head.shortage.refusal().filter(|why| *why != OOM || !found.flags.allow_oom);
@@ -228,7 +225,7 @@ impl ScriptHost<'_, '_> {
                 })
             }));
         }
-        self.rules.report_denied();
+        self.rules.report(&self.evaluation.shard.stats.node);
         let Evaluation { notices, overlay, budget, time_us, .. } = &mut *self.evaluation;
         for message in self.rules.take_published() {
             budget.noted_bytes += (message.channel().len() + message.message().len()) as u64;

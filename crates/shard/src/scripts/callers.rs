@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use acl::{Reason, User};
+use acl::User;
 use bytes::Bytes;
 use resp::Arguments;
 
@@ -17,17 +17,13 @@ pub(crate) const NO_RULES: &str = "ERR the rules of the user who runs this scrip
 /// How many parsed users each thread caches.
 const CACHED_USERS_MAX: usize = 16;
 
-/// Called for each command in a script that the ACL denies. The arguments are the user, the reason, and the name of the
-/// denied object.
-pub type DeniedCallback = Arc<dyn Fn(&User, Reason, &[u8]) + Send + Sync>;
-
-/// The restricted user who runs a script.
-#[derive(Clone)]
+/// Who runs a script.
+#[derive(Clone, Default)]
 pub struct Caller {
-    /// The user.
-    pub user: Arc<User>,
-    /// Called for each refused command.
-    pub denied: Option<DeniedCallback>,
+    /// The user; `None` if everything is allowed.
+    pub user: Option<Arc<User>>,
+    /// The client that ACL LOG and the audit log name; `None` if the run is not recorded.
+    pub client: Option<u64>,
 }
 
 /// The ACL rules of a restricted user, in the form that goes into the log.

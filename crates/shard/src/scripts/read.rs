@@ -68,8 +68,8 @@ pub struct ReadCall<'a> {
     /// The error reply for a command that writes. If it is `None`, a write aborts the script instead, so that the
     /// leader can run the script again in a log entry.
     pub refusal: Option<&'static str>,
-    /// The user who runs the script, if that user is restricted.
-    pub caller: Option<Caller>,
+    /// Who runs the script.
+    pub caller: Caller,
     /// CLIENT NO-TOUCH: the script's commands do not count as accesses of their keys.
     pub no_touch: bool,
     /// Polled periodically to learn whether the script has to stop.
@@ -103,7 +103,7 @@ pub enum ReadStop {
 pub fn run_as_read(asked: &ReadCall<'_>, shown: ScriptView<'_>, reply: &mut Reply) -> Result<ReadOutcome, ReadStop> {
     let (fence, modules) = (shown.scope.rules_fence(), &shown.scripts.functions.modules);
     let rules = match ScriptRules::new(asked.run, asked.found, fence, asked.call, asked.database, modules) {
-        Ok(rules) => rules.limited_to(asked.databases).of_caller(asked.caller.clone()),
+        Ok(rules) => rules.limited_to(asked.databases).of_caller(asked.caller.clone(), asked.stats),
         Err(why) => {
             reply.error(why);
             return Ok(ReadOutcome::default());
@@ -127,7 +127,7 @@ pub fn run_as_read(asked: &ReadCall<'_>, shown: ScriptView<'_>, reply: &mut Repl
         return Ok(ReadOutcome::default());
     }
     outcome.map_err(|halt| host.obstacle.take().map_or(ReadStop::Halted(halt), ReadStop::Obstacle))?;
-    host.rules.report_denied();
+    host.rules.report(asked.stats);
     Ok(ReadOutcome { published: host.rules.take_published(), calls: host.log })
 }
 

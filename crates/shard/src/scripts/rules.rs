@@ -21,6 +21,7 @@ use crate::fence::Fence;
 use crate::pubsub::message::PubSubMessage;
 use crate::pubsub::subscribers::SubscriberCounts;
 use crate::refusals::NO_SWAPDB;
+use crate::stats::{ScriptAudit, Stats};
 
 /// The reply if the script is not in the cache.
 pub const NO_SCRIPT: &str = "NOSCRIPT No matching script.";
@@ -159,10 +160,10 @@ pub(crate) fn code_of<'a>(
 }
 
 /// The restrictions and the state of one execution of a script.
-#[derive(Clone)]
 pub(crate) struct ScriptRules {
-    /// The user who runs the script; `None` if everything is allowed.
-    caller: Option<Caller>,
+    caller: Caller,
+    /// Set while the audit log is on.
+    audit: Option<Box<dyn ScriptAudit>>,
     /// The ACL refusals of `caller`. They are reported when the script has ended.
     denied: Vec<(Reason, Vec<u8>)>,
     is_read_only: bool,
@@ -211,10 +212,10 @@ impl ScriptRules {
         let slot = call.keys().next().map(Slot::of_key);
         let (is_read_only, published) = (found.only_reads(run), Vec::new());
         let databases = ALL_DATABASES;
-        let (caller, denied) = (None, Vec::new());
         Ok(Self {
-            caller,
-            denied,
+            caller: Caller::default(),
+            audit: None,
+            denied: Vec::new(),
             is_read_only,
             crosses_slots,
             slot,
@@ -227,9 +228,16 @@ impl ScriptRules {
         })
     }
 
-    /// Sets the restricted user who runs the script.
-    pub(crate) fn of_caller(self, caller: Option<Caller>) -> Self {
-        Self { caller, ..self }
+    /// Sets who runs the script.
+    pub(crate) fn of_caller(self, caller: Caller, stats: &Stats) -> Self {
+        Self { audit: caller.client.and_then(|client| stats.audit_script(client)), caller, ..self }
+    }
+
+    /// Copies rules that have not been used yet.
+    pub(crate) fn for_another_run(&self, stats: &Stats) -> Self {
+        let (caller, denied, published) = Default::default();
+        let module_calls = self.module_calls.clone();
+        Self { caller, audit: None, denied, published, module_calls, ..*self }.of_caller(self.caller.clone(), stats)
     }
 
     /// Sets how many databases the script may use.
@@ -313,8 +321,11 @@ impl ScriptRules {
         if spec.flags.contains(Flags::NOSCRIPT) {
             return Err(if self.is_in_module() { not_for_modules(spec) } else { NOT_FROM_SCRIPTS.into() });
         }
-        if !self.is_in_module() {
-            self.check_caller(spec, command)?;
+        if !self.is_in_module()
+            && let Err(refusal) = self.check_caller(spec, command)
+        {
+            self.audit.iter_mut().for_each(|audit| audit.record_refusal(spec, command));
+            return Err(refusal);
         }
         let publishes = matches!(spec.handler, Handler::Session(SessionCommand::PubSub(PubSubCommand::Publish { .. })));
         if self.is_read_only && (spec.changes_data() || spec.stores_result.is_some() || publishes) {
@@ -324,12 +335,13 @@ impl ScriptRules {
             self.check_slots(fence, spec, command)?;
         }
         self.check_databases(fence, spec, command)?;
+        self.audit.iter_mut().for_each(|audit| audit.record_call(spec, command));
         Ok(spec)
     }
 
     /// Checks that the user who runs the script may call a command.
     fn check_caller(&mut self, spec: &Spec, command: Arguments<'_>) -> Result<(), ErrorLine> {
-        let Some(Caller { user, .. }) = &self.caller else { return Ok(()) };
+        let Some(user) = &self.caller.user else { return Ok(()) };
         let database = usize::from(self.database);
         if let Err(refusal) = user.check(spec, command, database) {
             if self.denied.len() < DENIED_MAX {
@@ -345,12 +357,12 @@ impl ScriptRules {
         user.sort_refusal(spec, command, database).map_or(Ok(()), |why| Err(why.into()))
     }
 
-    /// Reports the user's ACL refusals. Called once the result of the script is final.
-    pub(crate) fn report_denied(&mut self) {
-        let denied = std::mem::take(&mut self.denied);
-        if let Some(Caller { user, denied: Some(on_denied) }) = &self.caller {
-            denied.iter().for_each(|(reason, object)| on_denied(user, *reason, object));
+    /// Writes ACL LOG and the audit log. Called once the result of the script is final.
+    pub(crate) fn report(&mut self, stats: &Stats) {
+        if let Caller { user: Some(user), client: Some(client) } = &self.caller {
+            self.denied.drain(..).for_each(|(reason, object)| stats.denied(*client, user, reason, &object));
         }
+        self.audit.take().into_iter().for_each(ScriptAudit::write);
     }
 
     /// Implements `redis.acl_check_cmd`: whether the script's user may call a command. The command's arguments may be
@@ -363,10 +375,8 @@ impl ScriptRules {
             Err(WrongArity(name)) => commands::lookup(name.as_bytes()),
             Err(_) => None,
         };
-        let is_allowed = |caller: &Caller| {
-            spec.is_none_or(|spec| caller.user.check(spec, command, usize::from(self.database)).is_ok())
-        };
-        Some(self.caller.as_ref().is_none_or(is_allowed))
+        let asked = self.caller.user.as_ref().zip(spec);
+        Some(asked.is_none_or(|(user, spec)| user.check(spec, command, usize::from(self.database)).is_ok()))
     }
 
     /// Refuses a command that names a database beyond the script's limit. The commands themselves assume 16 databases.
@@ -505,7 +515,8 @@ mod tests {
     fn what_a_script_publishes_is_kept_until_it_has_ended() {
         let (mut published, mut ranges) = (Vec::new(), resp::ArgumentRanges::default());
         let mut rules = ScriptRules {
-            caller: None,
+            caller: Caller::default(),
+            audit: None,
             denied: Vec::new(),
             is_read_only: false,
             crosses_slots: true,

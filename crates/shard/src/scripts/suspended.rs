@@ -52,8 +52,8 @@ pub struct ProxiedCall {
     pub memory_bytes_max: usize,
     /// The seed for the script's random choices.
     pub seed: u64,
-    /// The user who runs the script, if that user is restricted.
-    pub caller: Option<Caller>,
+    /// Who runs the script.
+    pub caller: Caller,
     /// The Pub/Sub subscriber counts.
     pub subscribers: Arc<NodeSubscribers>,
     /// Polled periodically to learn whether the script has to stop.
@@ -84,9 +84,9 @@ pub struct ScriptResult {
 }
 
 impl ScriptResult {
-    /// Reports the user's ACL refusals. Call it once the result is final.
-    pub fn report_denied(&mut self) {
-        self.rules.iter_mut().for_each(ScriptRules::report_denied);
+    /// Writes ACL LOG and the audit log. Call it once the result is final.
+    pub fn report(&mut self, stats: &Stats) {
+        self.rules.iter_mut().for_each(|rules| rules.report(stats));
     }
 }
 
@@ -132,7 +132,7 @@ fn run(
     let arguments = resp::parse_stored(&asked.raw, &mut ranges).expect("it was a command that decoded");
     let call = ScriptCall::parse(asked.spec, arguments).expect("it was parsed to find the script");
     let rules = match ScriptRules::new(asked.run, &asked.found, &Fence::All, call, asked.database, &asked.modules) {
-        Ok(rules) => rules.limited_to(asked.databases).of_caller(asked.caller.clone()),
+        Ok(rules) => rules.limited_to(asked.databases).of_caller(asked.caller.clone(), &asked.stats),
         Err(why) => {
             reply.error(why);
             return Ok(ScriptResult { reply: reply.into_bytes(), published: Vec::new(), rules: None });

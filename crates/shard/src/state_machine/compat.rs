@@ -77,20 +77,22 @@ impl Turn<'_> {
         let rules = ScriptRules::new(run, &found, self.scope().rules_fence(), call, head.database, modules)?
             .limited_to(databases)
             .under(context.semantics);
-        let rules = rules.of_caller(self.caller.clone());
+        let rules =
+            rules.of_caller(scripts::Caller { user: self.caller.clone(), client: self.client }, &self.shard.stats.node);
         if context.semantics == Semantics::V2 {
             self.data.scripts.inputs.advance_time(context.wall_ms);
         }
         if matches!(self.conflicts.script_undo, ScriptUndo::Shared { has_fresh_vms: true }) {
             scripts::renew_engine();
         }
-        let outcome = match self.try_script(&found, call, rules.clone(), head, context, reply) {
-            // The memory that a VM needs depends on what ran in it before, so only a failure in a fresh VM is final.
-            Err((Halt::OutOfMemory, _)) if !self.conflicts.script_undo.is_shared() && scripts::renew_engine() => {
-                self.try_script(&found, call, rules, head, context, reply)
-            }
-            outcome => outcome,
-        };
+        let outcome =
+            match self.try_script(&found, call, rules.for_another_run(&self.shard.stats.node), head, context, reply) {
+                // The memory that a VM needs depends on what ran in it before, so only a failure in a fresh VM is final.
+                Err((Halt::OutOfMemory, _)) if !self.conflicts.script_undo.is_shared() && scripts::renew_engine() => {
+                    self.try_script(&found, call, rules, head, context, reply)
+                }
+                outcome => outcome,
+            };
         match outcome {
             Ok(()) | Err((Halt::KeyUnavailable, _)) => Ok(()),
             Err((halt, _)) if self.conflicts.script_undo.is_shared() => {
@@ -194,7 +196,7 @@ impl Turn<'_> {
         }
         let (published, has_used_random) = (host.rules.take_published(), host.has_used_random);
         if outcome.is_ok() {
-            host.rules.report_denied();
+            host.rules.report(&host.turn.shard.stats.node);
         }
         if self.shard.data.slow_script_since_ns.swap(0, Ordering::AcqRel) > 0 {
             self.renew_interest();

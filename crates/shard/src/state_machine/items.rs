@@ -1,8 +1,6 @@
 //! Runs the items of an entry, which are commands and transactions. The module documentation of apply.rs has a
 //! diagram of the cursors.
 
-use std::sync::Arc;
-
 use commands::{Handler, Spec};
 use keyspace::{Context, Keyspace, Semantics};
 use resp::{ArgumentRanges, Arguments, Reply};
@@ -22,7 +20,7 @@ use crate::exactly_once::marker::Marker;
 use crate::fence::Fence;
 use crate::inbox::{Delivery, Returned};
 use crate::op::Op;
-use crate::scripts::{Caller, DeniedCallback, NO_RULES, take_caller};
+use crate::scripts::{NO_RULES, take_caller};
 use crate::shard::reply_limit::{REPLY_BYTES_MIN, SHORT_REPLY_BYTES};
 use crate::state::data::Data;
 use crate::transaction::{LOCKED, Obstacle};
@@ -388,11 +386,7 @@ fn run_with_rules(
     let (mut raw, mut ranges) = (Vec::new(), ArgumentRanges::default());
     resp::write_command(&mut raw, arguments.between(0..own));
     let command = resp::parse_stored(&raw, &mut ranges).expect("just written");
-    let stats = Arc::clone(&turn.shard.stats.node);
-    let denied = turn.client.map(|client| -> DeniedCallback {
-        Arc::new(move |user, reason, object| stats.denied(client, user, reason, object))
-    });
-    turn.caller = Some(Caller { user, denied });
+    turn.caller = Some(user);
     run_command(turn, CommandHead { has_rules: false, ..head }, command, context, reply);
     turn.caller = None;
 }

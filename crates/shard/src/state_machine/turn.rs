@@ -1,6 +1,7 @@
 //! [`Turn`]: the state that commands share while apply holds the data lock. This module also decides when readers get
 //! the lock.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use commands::{FeedMark, NOT_SERVED, Spec};
@@ -21,7 +22,7 @@ use super::reporting::{ReportMark, Reporting};
 use crate::entry::{ALL_DATABASES, EXPIRED_KEYS_PER_ENTRY, EntryKind, Header};
 use crate::exactly_once::marker::Marker;
 use crate::pubsub::message::PubSubMessage;
-use crate::scripts::{Caller, Functions};
+use crate::scripts::Functions;
 use crate::shard::Shard;
 use crate::state::data::Data;
 
@@ -65,7 +66,7 @@ pub(super) struct Turn<'a> {
     /// The client of the running command has CLIENT TRACKING on.
     pub(super) is_tracked: bool,
     /// The restricted user who runs the script.
-    pub(super) caller: Option<Caller>,
+    pub(super) caller: Option<Arc<acl::User>>,
     pub(super) conflicts: Conflicts,
     pub(super) effects: EffectCursor,
     pub(super) reporting: Reporting,

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acl::{Reason, User, Users};
+use acl::{User, Users};
 use commands::{Handler, ScriptCommand, Spec};
 use raft::Clock;
 use resp::{ArgumentRanges, parse_stored};
@@ -117,17 +117,10 @@ impl Login {
         client.summary.lock().user = self.identity.user.name().to_vec();
     }
 
-    /// Builds the `Caller` that enforces the user's ACL rules in a script that runs outside the log; `None` if the user
-    /// is unrestricted. Set `counts` if this run produces the reply, so that its refusals go into ACL LOG.
-    pub(crate) fn caller(&self, node: &Service, client: &Client, counts: bool) -> Option<Caller> {
+    /// The caller of the client's scripts. Only a run that `counts` is recorded.
+    pub(crate) fn caller(&self, client: &Client, counts: bool) -> Caller {
         let user = &self.identity.user;
-        (!user.is_unrestricted()).then(|| {
-            let (refused, client_id) = (Arc::clone(&node.auth.acl_log), client.id);
-            let denied = move |user: &User, reason: Reason, object: &[u8]| {
-                refused.record_script_refusal(client_id, user, reason, object);
-            };
-            Caller { user: Arc::clone(user), denied: if counts { Some(Arc::new(denied)) } else { None } }
-        })
+        Caller { user: (!user.is_unrestricted()).then(|| Arc::clone(user)), client: counts.then_some(client.id) }
     }
 
     /// Appends the user's ACL rules to the command, for its log entry. Returns `None` unless the user is restricted and

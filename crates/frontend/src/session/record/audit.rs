@@ -21,7 +21,7 @@ use config::Settings;
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, parse_stored};
 
-use crate::auth::audit::Line;
+use crate::auth::audit::{Line, names_of_keys};
 use crate::client::registry::Client;
 use crate::error_reply::ErrorKind;
 use crate::service::Service;
@@ -362,11 +362,6 @@ impl Session {
     pub(crate) fn audit_queued_command(&self, spec: &Spec, arguments: Arguments<'_>, reply: &[u8]) {
         self.record.audit.queued_command(&self.node, &self.client, &self.login, spec, arguments, reply)
     }
-}
-
-/// The names of the keys of a command.
-fn names_of_keys<'a>(spec: &Spec, arguments: Arguments<'a>) -> impl Iterator<Item = &'a [u8]> {
-    spec.keys(arguments).into_iter().flatten().filter_map(move |position| arguments.get(position))
 }
 
 /// Formats the fields of an admin API request for the audit log. Omits the fields that may contain a password.

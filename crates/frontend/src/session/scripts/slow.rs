@@ -38,7 +38,7 @@ pub(crate) struct SlowScript {
     wall_us: u64,
     seed: u64,
     refusal: Option<&'static str>,
-    caller: Option<Caller>,
+    caller: Caller,
     no_touch: bool,
     protocol: Protocol,
     keyspace: Keyspace,
