@@ -2,6 +2,7 @@
 
 mod acl;
 mod audit;
+mod guards;
 mod masterauth;
 mod protected_mode;
 pub(crate) mod tls;

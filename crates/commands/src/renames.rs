@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use resp::{ArgumentRanges, Arguments};
 
-use crate::{CommandError, Spec};
+use crate::{CommandError, Flags, Spec};
 
 /// The mapping from the names that clients use to the original command names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,6 +20,8 @@ pub struct Renames {
     new_names: BTreeMap<Vec<u8>, &'static str>,
     /// The commands that can no longer be called by their original names.
     hidden: BTreeSet<&'static str>,
+    /// On a proxy-only node: a script would have other names on a member.
+    differs_for_scripts: bool,
 }
 
 /// A buffer for a command that is rewritten with its original name.
@@ -55,6 +57,38 @@ impl Renames {
     pub fn to_bytes(&self) -> Vec<u8> {
         let renamed = self.new_names.iter().flat_map(|(new, original)| [&new[..], original.as_bytes()]);
         self.hidden.iter().map(|name| name.as_bytes()).chain(renamed).collect::<Vec<_>>().join(&0)
+    }
+
+    /// Each renamed command with its new name, which is empty if the command is disabled.
+    pub fn changes(&self) -> impl Iterator<Item = (&'static str, &[u8])> {
+        let new_name = |original| self.new_names.iter().find(|(_, of)| **of == original).map(|(new, _)| &new[..]);
+        self.hidden.iter().map(move |original| (*original, new_name(*original).unwrap_or_default()))
+    }
+
+    /// For a proxy-only node with these names: adds the [`Self::changes`] of the members. If both rename a command, the
+    /// proxy's name applies, unless the members disable the command.
+    #[must_use]
+    pub fn with_changes_of_members(&self, of_members: &BTreeMap<&str, Vec<u8>>) -> Self {
+        let mut all = self.clone();
+        for (original, new) in of_members {
+            let Some(spec) = crate::lookup(original.as_bytes()) else { continue };
+            let is_new = all.hidden.insert(spec.name);
+            if new.is_empty() {
+                all.new_names.retain(|_, of| *of != spec.name);
+            } else if is_new {
+                all.new_names.entry(new.clone()).or_insert(spec.name);
+            }
+        }
+        let differs = |(original, new): (&str, &[u8])| {
+            of_members.get(original).is_none_or(|theirs| theirs != new) && is_for_scripts(original)
+        };
+        let differs_for_scripts = all.changes().any(differs);
+        Self { differs_for_scripts, ..all }
+    }
+
+    /// Whether a proxy-only node must run its clients' scripts itself, so that its own names apply to them.
+    pub const fn differs_for_scripts(&self) -> bool {
+        self.differs_for_scripts
     }
 
     /// The command that clients call by this name.
@@ -125,6 +159,16 @@ impl Renames {
     }
 }
 
+/// Whether a script may call this command, or a subcommand other than HELP.
+fn is_for_scripts(name: &str) -> bool {
+    let is_callable = |row: &Spec| !row.flags.contains(Flags::NOSCRIPT) && !row.name.ends_with("|HELP");
+    let mut subcommands = crate::rows().filter(|row| row.container_name() == Some(name)).peekable();
+    match subcommands.peek() {
+        Some(_) => subcommands.any(is_callable),
+        None => crate::lookup(name.as_bytes()).is_some_and(is_callable),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -152,6 +196,17 @@ mod tests {
         ] {
             assert_eq!(resolve(&renames, line).1, Err(expected_error.to_owned()), "{line}");
         }
+    }
+
+    #[test]
+    fn a_proxy_cannot_enable_what_the_members_disable() {
+        let mut own = Renames::default();
+        own.rename(b"KEYS", b"mine").unwrap();
+        own.rename(b"CONFIG", b"").unwrap();
+        let all = own.with_changes_of_members(&[("KEYS", Vec::new()), ("GET", b"fetch".to_vec())].into());
+        assert_eq!(all.changes().collect::<Vec<_>>(), [("CONFIG", &b""[..]), ("GET", b"fetch"), ("KEYS", b"")]);
+        assert!(!all.differs_for_scripts(), "no script may call CONFIG");
+        assert!(own.with_changes_of_members(&BTreeMap::new()).differs_for_scripts());
     }
 
     #[test]

@@ -8,6 +8,9 @@ use crate::directives::shared::is_shared;
 use crate::params::{param, params};
 use crate::{Config, ConfigError, Plan, Settings, rows_of};
 
+/// In [`Config::member_settings`], this is followed by the original name of a command.
+const RENAME: &str = "rename-command ";
+
 /// The most bytes in the value of a shared directive.
 const VALUE_BYTES_MAX: usize = 4096;
 /// The one directive that a proxy-only node takes over from a member, besides the settings of the shard.
@@ -76,7 +79,12 @@ impl Config {
     pub fn member_settings(&self) -> Vec<(String, String)> {
         let settings = self.current();
         let of_members = params().filter(|param| is_shared(param) && proxy_only::refusal(param.name).is_some());
-        of_members.map(|param| (param.name.to_owned(), param.text(&settings))).collect()
+        // A name may have any bytes, so each byte becomes one character.
+        let rename = |(original, new): (&str, &[u8])| {
+            (format!("{RENAME}{original}"), new.iter().copied().map(char::from).collect())
+        };
+        let renames = settings.renames.changes().map(rename);
+        of_members.map(|param| (param.name.to_owned(), param.text(&settings))).chain(renames).collect()
     }
 
     /// On a proxy-only node: takes over a member's number of databases and its [`Config::member_settings`], so that
@@ -85,6 +93,10 @@ impl Config {
         *self.shared.member_settings.lock() = member_settings.to_vec();
         self.change(|settings: &mut Settings| {
             settings.databases = database_count;
+            let bytes = |text: &str| text.chars().filter_map(|char| u8::try_from(char).ok()).collect();
+            let renames =
+                member_settings.iter().filter_map(|(name, new)| Some((name.strip_prefix(RENAME)?, bytes(new))));
+            settings.renames = self.shared.initial.renames.with_changes_of_members(&renames.collect()).into();
             for (name, value) in member_settings {
                 match param(name).filter(|param| param.name == KEYSPACE_EVENTS) {
                     Some(param) => drop(param.set_text(settings, value)),

@@ -125,7 +125,15 @@ impl Session {
         }
         Self {
             replica: node.control.home(),
-            context: CommandContext::new(context::database_count(&node, &client, proxy.is_proxy_client()), seed),
+            context: CommandContext::new(
+                context::database_count(
+                    &node,
+                    Arc::clone(&node.config.current().renames),
+                    &client,
+                    proxy.is_proxy_client(),
+                ),
+                seed,
+            ),
             proxy,
             profile: Profile::default(),
             login,

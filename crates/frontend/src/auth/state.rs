@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use commands::Renames;
 use config::Config;
 use control::ControlPlane;
 use raft::Clock;
@@ -22,8 +21,6 @@ const CUT_OFF_NS: u64 = 1_000_000_000;
 
 /// What all sessions share to limit and record what clients may do. The users themselves are in [`Config`].
 pub(crate) struct AuthState {
-    /// The commands that `rename-command` has renamed or disabled.
-    pub(crate) renames: Arc<Renames>,
     /// Connections that have not logged in.
     pub(crate) unauthenticated: UnauthenticatedConnections,
     /// Delays the replies to failed logins.
@@ -45,7 +42,6 @@ impl AuthState {
         Self {
             user_changes: UserChanges::new(config),
             sharing_edits: tokio::sync::Mutex::default(),
-            renames: Arc::clone(&config.current().renames),
             unauthenticated: UnauthenticatedConnections::default(),
             login_throttle: LoginThrottle::default(),
             job_logins: JobLogins::default(),

@@ -1,7 +1,9 @@
 //! The session state that a client's commands on data run with: the selected database, CLIENT NO-TOUCH, the fieldsets
 //! of HIMPORT and the random seed.
 
-use commands::Fieldsets;
+use std::sync::Arc;
+
+use commands::{Fieldsets, Renames};
 use keyspace::DATABASE_COUNT;
 use resp::{Arguments, Reply};
 
@@ -13,6 +15,8 @@ pub(crate) struct CommandContext {
     database: usize,
     /// How many databases the client may use.
     open_databases: u32,
+    /// The names by which the client calls commands. They change only on a proxy-only node.
+    pub(crate) renames: Arc<Renames>,
     /// CLIENT NO-TOUCH: the client's commands do not count as accesses to keys.
     no_touch: bool,
     /// The client's fieldsets, which HIMPORT uses.
@@ -22,8 +26,8 @@ pub(crate) struct CommandContext {
 }
 
 impl CommandContext {
-    pub(super) fn new(open_databases: u32, seed: u64) -> Self {
-        Self { database: 0, open_databases, no_touch: false, fieldsets: Fieldsets::default(), seed }
+    pub(super) fn new(open_databases: u32, renames: Arc<Renames>, seed: u64) -> Self {
+        Self { database: 0, open_databases, renames, no_touch: false, fieldsets: Fieldsets::default(), seed }
     }
 
     pub(crate) fn database(&self) -> usize {

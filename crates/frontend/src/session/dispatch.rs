@@ -12,7 +12,7 @@ pub(super) mod slow_read;
 mod startup;
 mod write;
 
-use commands::{CommandError, Handler, Renamed, Spec};
+use commands::{CommandError, Handler, Renamed, Renames, Spec};
 use proxy::transaction::step::STEP_COMMAND;
 use resp::{ArgumentRanges, Arguments};
 
@@ -40,7 +40,7 @@ impl Session {
 
     fn run_steps(&mut self, sent: Arguments<'_>, reading: &mut ReadAccess<'_>, exchange: &mut Exchange) -> Next {
         let mut renamed = Renamed::default();
-        let (sent, spec) = match resolve(&self.node, &self.client, sent, &mut renamed) {
+        let (sent, spec) = match resolve(&self.node, &self.client, &self.context.renames, sent, &mut renamed) {
             (sent, Ok(spec)) => (sent, spec),
             (sent, Err(_)) if self.client.is_backend() && sent.name() == STEP_COMMAND => {
                 return self.begin_step(sent, exchange);
@@ -138,6 +138,7 @@ impl Session {
 fn resolve<'a>(
     node: &Service,
     client: &Client,
+    renames: &Renames,
     arguments: Arguments<'a>,
     renamed: &'a mut Renamed,
 ) -> (Arguments<'a>, Result<&'static Spec, CommandError>) {
@@ -145,5 +146,5 @@ fn resolve<'a>(
         // The shard decides whether a module is loaded, because this node's topology may be behind.
         return (arguments, commands::resolve(arguments));
     }
-    node.auth.renames.resolve(arguments, renamed, || node.control.modules().lookup(arguments.name()))
+    renames.resolve(arguments, renamed, || node.control.modules().lookup(arguments.name()))
 }

@@ -33,7 +33,10 @@ impl Session {
         let is_proxy_only = self.node.control.upstream().is_some();
         if is_proxy_only && self.routing.began_before_serving() {
             proxy_only::check_connected(&self.node, spec)?;
-            // The users and the number of databases may have arrived since the connection last looked.
+            // The users and the settings may have arrived since the connection last looked.
+            if self.context.renames != self.node.config.current().renames {
+                return Err(Stop::Wait(Next::Start));
+            }
             self.context.set_open_databases(self.node.config.current().database_count());
             if !self.renew_user() {
                 return Err(Stop::Wait(Next::Abort));

@@ -46,7 +46,8 @@ impl Session {
             exchange.reply.error(if has_memory { TOO_LARGE } else { NODE_OOM });
             return Some(Next::Command);
         }
-        let needs_coordinator = !matches!(shard_map, ShardMap::Single(_)) && self.needs_coordinator(&transaction);
+        let needs_coordinator = !matches!(shard_map, ShardMap::Single(_)) && self.needs_coordinator(&transaction)
+            || self.context.renames.differs_for_scripts() && transaction.runs_scripts();
         let links = self.proxy.links.as_mut()?;
         let (slots, watch) = (slots_of(&transaction), links.watch.take());
         let runs_script = transaction.proposed().any(|(spec, _)| matches!(spec.handler, Handler::Script(_)));

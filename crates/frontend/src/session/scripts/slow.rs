@@ -135,7 +135,7 @@ impl SlowScript {
             wall_us: self.wall_us,
             monotonic_ns: &|| node.clock.monotonic_ns(),
             subscribers: &node.notifier.subscriber_index.for_scripts,
-            renames: &node.auth.renames,
+            renames: &node.config.current().renames,
             stats: &node.stats,
             memory_bytes_max,
             is_brief: false,
