@@ -87,7 +87,7 @@ async fn verify_files(node: &ControlPlane, replica: &Arc<Replica>, group: &Group
         };
         let mut outcome = group.verify_files(&pace).await;
         // The metadata group has no checks of its own.
-        let meta = node.cluster.as_ref().and_then(crate::Cluster::meta);
+        let meta = node.cluster().and_then(crate::Cluster::meta);
         if let Some(meta) = meta.as_ref().and_then(|meta| meta.group()) {
             outcome = outcome.and(meta.verify_files(&pace).await);
         }

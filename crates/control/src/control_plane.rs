@@ -25,6 +25,7 @@ use crate::identity::local_process::LocalProcess;
 use crate::identity::manifest::Peering;
 use crate::identity::process_lease::ProcessLease;
 use crate::lifecycle::{Failure, Lifecycle};
+use crate::mode::Mode;
 use crate::peer::addresses::{PeerTransport, peer};
 use crate::peer::network::{Backend, Network};
 use crate::propagation::state::PropagationState;
@@ -79,7 +80,6 @@ pub struct ControlPlaneOptions {
 pub struct ControlPlane {
     pub(crate) local: Arc<LocalNode>,
     pub(crate) process: LocalProcess,
-    pub(crate) lifecycle: Lifecycle,
     pub(crate) config: Config,
     pub(crate) clock: DynClock,
     pub(crate) clock_check: ClockCheck,
@@ -89,16 +89,8 @@ pub struct ControlPlane {
     pub(crate) log_store: DynLogStore,
     /// The replica of the node's home shard. It serves clients unless the routes name another replica.
     home: RwLock<Arc<Replica>>,
-    /// What the node knows about its cluster; `None` outside of one.
-    pub(crate) cluster: Option<Cluster>,
-    pub(crate) single_shard: SingleShard,
-    /// On a proxy-only node: the cluster that it serves. The node's own replica then stays empty and is never opened.
-    pub(crate) upstream: Option<Arc<Upstream>>,
-    /// The proxy-only nodes that poll this node.
-    pub(crate) downstream: Downstream,
+    pub(crate) mode: Mode,
     pub(crate) network: Network,
-    /// The format versions that this node and the other nodes can read.
-    pub(crate) formats: FormatAgreement,
     pub(crate) failover: FailoverState,
     pub(crate) checks: LedChecks,
     pub(crate) propagation: PropagationState,
@@ -110,31 +102,40 @@ impl ControlPlane {
     /// `log_store`.
     pub fn new(options: ControlPlaneOptions, log_store: &DynLogStore) -> io::Result<Self> {
         let ControlPlaneOptions { config, clock, resources, observer, .. } = options;
-        let single_shard = SingleShard::new(options.open_port, options.peering);
         let local = Arc::new(LocalNode::new(options.id, options.record));
-        let cluster = config.current().cluster_enabled.then(|| Cluster::new(Arc::clone(&local), &config, observer));
-        let fence = if cluster.is_some() { Fence::closed() } else { Fence::All };
-        let (propagation, group) = (PropagationState::default(), Arc::clone(&single_shard.group));
+        let mode = match config.current() {
+            settings if settings.is_proxy_only() => Mode::ProxyOnly(Arc::default()),
+            settings if settings.cluster_enabled => {
+                Mode::Cluster(Box::new(Cluster::new(Arc::clone(&local), &config, observer)))
+            }
+            _ => Mode::SingleShard(Box::new(SingleShard::new(options.open_port, options.peering))),
+        };
+        let (fence, group) = match &mode {
+            Mode::Cluster(_) => (Fence::closed(), Arc::default()),
+            Mode::SingleShard(shard) => (Fence::All, Arc::clone(&shard.group)),
+            Mode::ProxyOnly(_) => (Fence::All, Arc::default()),
+        };
+        let propagation = PropagationState::default();
         let home = resources.new_replica(fence, &config, &clock, log_store, group, &propagation.applied_settings)?;
         propagation.applied_settings.set_home(&home, &config);
         let lease = ProcessLease::new(clock.clone());
         Ok(Self {
             local,
             process: LocalProcess::new(options.run, lease, options.member_index, options.local_ip),
-            lifecycle: Lifecycle::default(),
-            upstream: config.current().is_proxy_only().then(Arc::default),
-            downstream: Downstream::new(&config, options.run),
+            network: Network::new(
+                Broadcast::new(resources.inboxes.len(), options.subscribers),
+                options.backend,
+                Downstream::new(&config, options.run),
+                FormatAgreement::new(options.formats),
+            ),
             config,
             clock,
             clock_check: ClockCheck::default(),
             random: options.random,
-            network: Network::new(Broadcast::new(resources.inboxes.len(), options.subscribers), options.backend),
             resources,
             log_store: log_store.clone(),
             home: RwLock::new(Arc::new(home)),
-            cluster,
-            single_shard,
-            formats: FormatAgreement::new(options.formats),
+            mode,
             failover: FailoverState::default(),
             checks: LedChecks::default(),
             propagation,
@@ -149,12 +150,22 @@ impl ControlPlane {
 
     /// What the node knows about its cluster; `None` outside of one.
     pub fn cluster(&self) -> Option<&Cluster> {
-        self.cluster.as_ref()
+        if let Mode::Cluster(cluster) = &self.mode { Some(cluster) } else { None }
     }
 
     /// What a proxy-only node knows about the cluster that it serves; `None` on any other node.
     pub fn upstream(&self) -> Option<&Upstream> {
-        self.upstream.as_deref()
+        if let Mode::ProxyOnly(upstream) = &self.mode { Some(upstream) } else { None }
+    }
+
+    /// The state of a server with a single shard; `None` on any other node.
+    pub(crate) fn single_shard(&self) -> Option<&SingleShard> {
+        if let Mode::SingleShard(shard) = &self.mode { Some(shard) } else { None }
+    }
+
+    /// The same, for the tasks that only such a server starts.
+    pub(crate) fn expect_single_shard(&self) -> &SingleShard {
+        self.single_shard().expect("only a server with a single shard runs this")
     }
 
     /// Whether any replica on this node is quarantined. Such a replica may have lost acknowledged entries, and does not
@@ -171,12 +182,12 @@ impl ControlPlane {
 
     /// The newest format versions that this node can read.
     pub fn formats(&self) -> Formats {
-        self.formats.local()
+        self.network.formats.local()
     }
 
     /// The nodes that are too old to read the format that their groups write.
     pub fn outdated_nodes(&self) -> BTreeSet<NodeId> {
-        self.formats.outdated.nodes()
+        self.network.formats.outdated.nodes()
     }
 
     /// While this node is joining a cluster: the peer address of the node that it has asked for admission.
@@ -186,12 +197,12 @@ impl ControlPlane {
 
     /// Waits until clients can be served. Returns false if the node fails first: [`Self::failure`] says why.
     pub async fn becomes_ready(&self) -> bool {
-        self.lifecycle.becomes_ready().await
+        self.process.lifecycle.becomes_ready().await
     }
 
     /// Waits for a fatal failure of the node.
     pub async fn failure(&self) -> Failure {
-        self.lifecycle.failure().await
+        self.process.lifecycle.failure().await
     }
 
     /// This node's id.
@@ -216,14 +227,14 @@ impl ControlPlane {
         if !self.is_loaded() {
             self.config.drop_saved_users();
         }
-        if self.lifecycle.set_loaded() {
+        if self.process.lifecycle.set_loaded() {
             user_warnings::log_unused(&self.config);
         }
     }
 
     /// All replicas of shards on this node.
     pub fn replicas(&self) -> Vec<Arc<Replica>> {
-        match &self.cluster {
+        match self.cluster() {
             Some(cluster) => cluster.replicas().into_iter().map(|(_, replica)| replica).collect(),
             None => vec![self.home()],
         }
@@ -231,14 +242,14 @@ impl ControlPlane {
 
     /// The open Raft groups of this node.
     pub fn groups(&self) -> Vec<raft::Group> {
-        let meta = self.cluster.as_ref().and_then(Cluster::meta).and_then(|meta| meta.group().cloned());
+        let meta = self.cluster().and_then(Cluster::meta).and_then(|meta| meta.group().cloned());
         self.replicas().iter().filter_map(|replica| replica.group().cloned()).chain(meta).collect()
     }
 
     /// The replicas whose data clients see on this node. There are several if the node leads other shards besides its
     /// home shard.
     pub fn served(&self) -> Vec<Arc<Replica>> {
-        let served = self.cluster.as_ref().map(|cluster| cluster.routes().served()).unwrap_or_default();
+        let served = self.cluster().map(|cluster| cluster.routes().served()).unwrap_or_default();
         if served.is_empty() { vec![self.home()] } else { served }
     }
 
@@ -246,7 +257,7 @@ impl ControlPlane {
     /// only group.
     pub(crate) fn other_nodes(&self) -> Vec<PeerAddress> {
         let local = self.id();
-        if let Some(cluster) = &self.cluster {
+        if let Some(cluster) = self.cluster() {
             let topology = cluster.topology();
             let nodes = topology.iter().flat_map(|topology| topology.nodes());
             return nodes.filter(|(id, _)| id.0 != local.0).map(|(id, other)| peer(*id, &other.endpoint)).collect();
@@ -281,7 +292,7 @@ impl ControlPlane {
 
     /// Whether clients can be served. Until then commands are answered with -LOADING.
     pub fn is_loaded(&self) -> bool {
-        self.lifecycle.is_loaded()
+        self.process.lifecycle.is_loaded()
     }
 
     /// Whether a replica's leader lease allows reads at this moment.
@@ -313,7 +324,7 @@ impl ControlPlane {
 
     /// Records a fatal failure of the node. Only the first reason is retained.
     pub fn fail(&self, why: String) {
-        self.lifecycle.fail(Failure::Fatal(why));
+        self.process.lifecycle.fail(Failure::Fatal(why));
     }
 
     /// Stops all groups on this node.
@@ -321,20 +332,20 @@ impl ControlPlane {
         for replica in self.replicas() {
             replica.stop().await;
         }
-        if let Some(meta) = self.cluster.as_ref().and_then(Cluster::meta) {
+        if let Some(meta) = self.cluster().and_then(Cluster::meta) {
             meta.stop().await;
         }
     }
 
     /// This node's replica of the metadata group, if `group` is the id of that group.
     pub(crate) fn meta_of(&self, group: GroupId) -> Option<Arc<Meta>> {
-        self.cluster.as_ref()?.meta().filter(|meta| meta.identity.group == group)
+        self.cluster()?.meta().filter(|meta| meta.identity.group == group)
     }
 
     /// This node's replica of the shard with this group id. Without a cluster, this always returns the node's only
     /// replica.
     pub(crate) fn replica_of(&self, group: GroupId) -> Option<Arc<Replica>> {
-        match &self.cluster {
+        match self.cluster() {
             Some(cluster) => cluster.replica(ShardId(group.0)),
             None => Some(self.home()),
         }
@@ -353,7 +364,7 @@ impl ControlPlane {
 
     /// Names a node for log messages: by its address, if the topology has it.
     pub(crate) fn name_of(&self, id: NodeId) -> String {
-        let topology = self.cluster.as_ref().and_then(Cluster::topology);
+        let topology = self.cluster().and_then(Cluster::topology);
         let member = || {
             let status = self.home().status();
             let mut members = status.voters.into_values().chain(status.learners.into_values());

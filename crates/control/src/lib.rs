@@ -4,6 +4,7 @@
 //! | module | what it does |
 //! | --- | --- |
 //! | `control_plane` | holds the central state of the node, with one field for each topic |
+//! | `mode` | says whether the node is in a cluster, has a single shard, or is only a proxy |
 //! | `start` | starts the tasks of a node, with or without a cluster |
 //! | `lifecycle` | tracks whether the node serves clients yet, and whether it has failed |
 //! | `identity` | stores the node's id and replica manifest, and checks that no second process or node claims them |
@@ -45,6 +46,7 @@ mod generated;
 mod identity;
 mod lifecycle;
 mod migration;
+mod mode;
 mod not_done;
 mod peer;
 mod probe;

@@ -76,7 +76,7 @@ impl ControlPlane {
 
     /// Captures the node's cluster state. `None` outside of a cluster, and until the topology is known.
     pub fn cluster_probe(&self) -> Option<ClusterProbe> {
-        let cluster = self.cluster.as_ref()?;
+        let cluster = self.cluster()?;
         let (meta, topology) = (cluster.meta()?, cluster.topology()?);
         let routes = cluster.routes();
         let known = |(&shard, _): (&ShardId, _)| {
@@ -108,7 +108,7 @@ impl ControlPlane {
     /// For each replica on this node: its group, the topology version of its fence, and whether the fence lets it serve
     /// this slot.
     pub fn fences(&self, slot: Slot) -> Vec<(GroupId, Option<u64>, bool)> {
-        let Some(cluster) = &self.cluster else { return Vec::new() };
+        let Some(cluster) = self.cluster() else { return Vec::new() };
         let of = |(shard, replica): (ShardId, Arc<Replica>)| {
             let data = replica.shard.data.blocking().read();
             (GroupId(shard.0), data.fence.version(), data.fence.serves(slot))

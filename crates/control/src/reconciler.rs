@@ -93,7 +93,7 @@ struct Reconciler {
 
 impl Reconciler {
     fn cluster(&self) -> &Cluster {
-        self.node.cluster.as_ref().expect("the node is one of a cluster")
+        self.node.cluster().expect("the node is one of a cluster")
     }
 
     /// The nodes that have announced that they are stopping.

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use topology::{Mark, NodeId, ShardId, View};
 
 use crate::control_plane::ControlPlane;
+use crate::mode::Mode;
 use crate::proxy_only::table::RouteTable;
 use crate::proxy_only::upstream::Upstream;
 
@@ -47,17 +48,13 @@ impl ShardMap {
 impl ControlPlane {
     /// The current assignment of slots to shards; `None` while the node does not know its cluster or its shard.
     pub fn shard_map(&self) -> Option<ShardMap> {
-        if let Some(upstream) = &self.upstream {
-            let table = upstream.table()?;
-            return if table.is_cluster {
-                Some(ShardMap::Reported(table))
-            } else {
-                table.shard_of(Slot::FIRST).map(ShardMap::Single)
-            };
-        }
-        match &self.cluster {
-            Some(cluster) => cluster.routes().view().cloned().map(ShardMap::Cluster),
-            None => self.single_shard.group.get().map(|group| ShardMap::Single(ShardId(group.0))),
+        match &self.mode {
+            Mode::Cluster(cluster) => cluster.routes().view().cloned().map(ShardMap::Cluster),
+            Mode::SingleShard(shard) => shard.group.get().map(|group| ShardMap::Single(ShardId(group.0))),
+            Mode::ProxyOnly(upstream) => match upstream.table()? {
+                table if table.is_cluster => Some(ShardMap::Reported(table)),
+                table => table.shard_of(Slot::FIRST).map(ShardMap::Single),
+            },
         }
     }
 
@@ -75,11 +72,11 @@ impl ControlPlane {
 
     /// The node that leads a shard, which may be this node. `None` if no leader is known, or if the leader has failed.
     pub fn leader_of(&self, shard: ShardId) -> Option<NodeId> {
-        if let Some(upstream) = &self.upstream {
-            return upstream.table()?.leaders.get(&shard).map(|leader| leader.node);
-        }
-        let Some(cluster) = &self.cluster else { return self.single_shard.leader().map(|node| NodeId(node.0)) };
-        let routes = cluster.routes();
+        let routes = match &self.mode {
+            Mode::Cluster(cluster) => cluster.routes(),
+            Mode::SingleShard(shard) => return shard.leader().map(|node| NodeId(node.0)),
+            Mode::ProxyOnly(upstream) => return upstream.table()?.leaders.get(&shard).map(|leader| leader.node),
+        };
         let (view, me) = routes.view().zip(routes.me())?;
         // Check the local replica BEFORE the view: a new leader knows that it leads before the view does.
         if routes.replica(shard).is_some_and(|replica| replica.leads()) {
@@ -91,28 +88,28 @@ impl ControlPlane {
 
     /// This node's replica of a shard, if it has one.
     pub fn replica_of_shard(&self, shard: ShardId) -> Option<Arc<Replica>> {
-        match &self.cluster {
+        match self.cluster() {
             Some(cluster) => cluster.routes().replica(shard).cloned(),
-            None => self.single_shard.group.get().filter(|group| group.0 == shard.0).map(|_| self.home()),
+            None => self.single_shard()?.group.get().filter(|group| group.0 == shard.0).map(|_| self.home()),
         }
     }
 
     /// Whether this node may have to forward commands: it is in a cluster, or shares its shard with other servers.
     pub fn has_peers(&self) -> bool {
-        self.cluster.is_some() || self.config.current().initial_members.len() > 1 || self.is_peered()
+        self.cluster().is_some() || self.config.current().initial_members.len() > 1 || self.is_peered()
     }
 
     /// Whether this node's clients use a cluster: the node is in one, or is a proxy-only node for one.
     pub fn serves_cluster(&self) -> bool {
-        self.cluster.is_some() || self.upstream().and_then(Upstream::table).is_some_and(|table| table.is_cluster)
+        self.cluster().is_some() || self.upstream().and_then(Upstream::table).is_some_and(|table| table.is_cluster)
     }
 
     /// Subscribes to changes of [`Self::shard_map`] and [`Self::leader_of`].
     pub fn watch_leaders(&self) -> watch::Receiver<u64> {
-        match (&self.upstream, &self.cluster) {
-            (Some(upstream), _) => upstream.watch_table(),
-            (None, Some(cluster)) => cluster.watch_routes(),
-            (None, None) => self.single_shard.watch_leader(),
+        match &self.mode {
+            Mode::Cluster(cluster) => cluster.watch_routes(),
+            Mode::SingleShard(shard) => shard.watch_leader(),
+            Mode::ProxyOnly(upstream) => upstream.watch_table(),
         }
     }
 }

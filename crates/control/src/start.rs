@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use crate::control_plane::ControlPlane;
 use crate::failover::{profile_exchange, promotion, sentinels};
 use crate::identity::single_process;
+use crate::mode::Mode;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::listener_addresses;
 use crate::propagation::{feed, shared_settings, users};
@@ -18,6 +19,7 @@ use crate::proxy_only::{answer, follow};
 use crate::pubsub::streams;
 use crate::quarantine::witness;
 use crate::reconciler;
+use crate::single_shard::state::SingleShard;
 use crate::single_shard::{bootstrap, join};
 use crate::sole_voter;
 use crate::upgrade::negotiation;
@@ -32,13 +34,26 @@ pub fn run(
 }
 
 async fn run_node(node: &Arc<ControlPlane>, log_store: DynLogStore, transport: DynTransport) -> io::Result<()> {
-    let addresses = node.cluster.as_ref().map(|cluster| Arc::clone(&cluster.addresses)).unwrap_or_default();
-    let transport = PeerTransport::new(transport, addresses, Arc::clone(&node.formats.cut_off));
+    let addresses = node.cluster().map(|cluster| Arc::clone(&cluster.addresses)).unwrap_or_default();
+    let transport = PeerTransport::new(transport, addresses, Arc::clone(&node.network.formats.cut_off));
     node.network.set_transport(transport.clone());
-    if let Some(upstream) = &node.upstream {
-        follow::start(node, upstream, &transport);
-        return std::future::pending().await;
+    match &node.mode {
+        Mode::Cluster(_) => {
+            spawn_tasks_of_member(node, &log_store, &transport);
+            reconciler::run(Arc::clone(node), log_store, transport).await
+        }
+        Mode::SingleShard(shard) => {
+            spawn_tasks_of_member(node, &log_store, &transport);
+            run_replica(node, shard, log_store, transport).await
+        }
+        Mode::ProxyOnly(upstream) => {
+            follow::start(node, upstream, &transport);
+            std::future::pending().await
+        }
     }
+}
+
+fn spawn_tasks_of_member(node: &Arc<ControlPlane>, log_store: &DynLogStore, transport: &PeerTransport) {
     tasks::spawn(poll_formats_and_users(Arc::clone(node), log_store.clone()));
     tasks::spawn(profile_exchange::watch(Arc::clone(node), transport.clone()));
     if !node.config.current().listeners.is_empty() {
@@ -51,11 +66,6 @@ async fn run_node(node: &Arc<ControlPlane>, log_store: DynLogStore, transport: D
     tasks::spawn(streams::run(Arc::clone(node), transport.clone()));
     tasks::spawn(shared_settings::member::keep_sending(Arc::clone(node), transport.clone()));
     answer::start_sweeping(node);
-    if node.cluster.is_some() {
-        reconciler::run(Arc::clone(node), log_store, transport).await
-    } else {
-        run_replica(node, log_store, transport).await
-    }
 }
 
 /// Periodically asks the other nodes which formats they can read. Also asks the nodes that had outdated ACL users
@@ -71,10 +81,15 @@ async fn poll_formats_and_users(node: Arc<ControlPlane>, log_store: DynLogStore)
 }
 
 /// Runs a node outside of a cluster.
-async fn run_replica(node: &Arc<ControlPlane>, log_store: DynLogStore, transport: PeerTransport) -> io::Result<()> {
+async fn run_replica(
+    node: &Arc<ControlPlane>,
+    shard: &SingleShard,
+    log_store: DynLogStore,
+    transport: PeerTransport,
+) -> io::Result<()> {
     let home = node.home();
-    home.shard.formats.read(node.formats.local().entry);
-    let first = node.single_shard.take_first_peering();
+    home.shard.formats.read(node.network.formats.local().entry);
+    let first = shard.take_first_peering();
     join::begin(node, &log_store, first).await?;
     // Check for a duplicate process BEFORE any group is opened or any other request is sent: a copy of a running node's
     // directory must not count as that node.
@@ -89,13 +104,13 @@ async fn run_replica(node: &Arc<ControlPlane>, log_store: DynLogStore, transport
     tasks::spawn(feed::fork_at_cold_start(Arc::clone(node), Arc::clone(&home), group.clone()));
     tasks::spawn(crate::check::run(Arc::clone(node), Arc::clone(&home), group.clone()));
     tasks::spawn(promotion::leave_interim(Arc::clone(node), Arc::clone(&home), group.clone()));
-    tasks::spawn(bootstrap::admit_newcomers(group.clone(), node.single_shard.take_newcomers()));
+    tasks::spawn(bootstrap::admit_newcomers(group.clone(), shard.take_newcomers()));
     let mut status = group.status();
     loop {
         let now = status.borrow_and_update().clone();
         transport.addresses().follow_members(&now);
         node.observe(&home, &now, true);
-        node.single_shard.set_leader(now.leader.as_ref().map(|leader| leader.node));
+        shard.set_leader(now.leader.as_ref().map(|leader| leader.node));
         sole_voter::follow(node, &now)?;
         tokio::select! {
             biased;

@@ -10,7 +10,7 @@ impl ControlPlane {
     /// proxy-only node uses the time of the members.
     pub fn time_ms(&self) -> u64 {
         let time_ms = self.clock_check.time_ms(&self.clock);
-        self.upstream.as_ref().map_or(time_ms, |upstream| upstream.time_ms(time_ms))
+        self.upstream().map_or(time_ms, |upstream| upstream.time_ms(time_ms))
     }
 
     /// How many ms this node's clock is ahead of the median of its peers' clocks; negative if it is behind. `None`

@@ -36,7 +36,7 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
         let round = asked.iter().zip(answers).map(|(other, answer)| (other.node, answer.map(profile)));
         node.failover.profiles.record(round.collect(), &node.clock);
         node.forget_ended_promotions();
-        let is_unclear = |leader: &Member| node.cluster.is_none() && !node.may_serve_in(leader, before.term);
+        let is_unclear = |leader: &Member| node.cluster().is_none() && !node.may_serve_in(leader, before.term);
         let is_urgent = is_memory_tight || before.leader.as_ref().is_some_and(is_unclear);
         let pause = if is_urgent { ASK_LEADER_EVERY } else { ASK_EVERY };
         let has_changed = |now: &Status| {
@@ -51,7 +51,7 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
 /// shards.
 fn shard_peers(node: &ControlPlane) -> Vec<PeerAddress> {
     let mut all = node.other_nodes();
-    if node.cluster.is_some() && node.config.current().sentinel_port == 0 {
+    if node.cluster().is_some() && node.config.current().sentinel_port == 0 {
         let groups: Vec<Status> = node.replicas().iter().map(|replica| replica.status()).collect();
         let members = || groups.iter().flat_map(|group| group.voters.values().chain(group.learners.values()));
         all.retain(|other| members().any(|member| member.node == other.node));
@@ -102,7 +102,7 @@ impl ControlPlane {
             return self.failover.profiles.priority(node);
         }
         let settings = self.config.current();
-        match (&self.cluster, settings.replication.no_failover) {
+        match (self.cluster(), settings.replication.no_failover) {
             (None, _) => settings.replication.priority,
             (Some(_), true) => 0,
             (Some(_), false) => DEFAULT_PRIORITY,
@@ -128,7 +128,7 @@ impl ControlPlane {
     pub fn client_address(&self, member: &Member) -> String {
         let known = self.transport().map(|links| links.addresses().client_address(member));
         let known = known.unwrap_or_else(|| member.client_address.clone());
-        if self.cluster.is_some() {
+        if self.cluster().is_some() {
             return known;
         }
         let Profile { host, port, .. } = self.profile(member.node);

@@ -72,7 +72,7 @@ impl ControlPlane {
     /// leader that the topology lists.
     fn priority_in(&self, group: GroupId, node: NodeId) -> u32 {
         let is_recorded = || {
-            let topology = self.cluster.as_ref().and_then(Cluster::topology);
+            let topology = self.cluster().and_then(Cluster::topology);
             let leader = topology.and_then(|topology| topology.shard(ShardId(group.0))?.leader);
             leader.is_some_and(|leader| leader.node.0 == node.0)
         };
@@ -87,7 +87,7 @@ impl ControlPlane {
         let mut servers = status.voters.values().filter(|voter| voter.node != self.id() && !voter.is_vote_only);
         let members = || status.voters.values().chain(status.learners.values());
         let answers = |node: topology::NodeId| members().any(|one| one.node.0 == node.0 && replica.hears(one.replica));
-        let topology = self.cluster.as_ref().and_then(Cluster::topology);
+        let topology = self.cluster().and_then(Cluster::topology);
         status.voters.len() == 1
             || servers.all(|voter| self.priority_in(group, voter.node) == 0 && replica.hears(voter.replica))
                 && topology.is_none_or(|topology| topology.homes(ShardId(group.0)).all(answers))
@@ -137,7 +137,7 @@ impl ControlPlane {
         let home = self.home();
         let (status, group) = (home.status(), home.group().ok_or(NotDone::NoMajority)?);
         let (member, transport) = status.member(to).zip(self.transport()).ok_or(NotDone::NoSuccessor)?;
-        if self.formats.may_read_messages(member.node, PROMOTION_FORMAT) {
+        if self.network.formats.may_read_messages(member.node, PROMOTION_FORMAT) {
             // The member's priority may have become 0 since the last poll.
             let request = if is_named { Request::Promote(group.id()) } else { Request::Profile };
             let answer = ask(transport, &member.address(), &request).await.ok_or(NotDone::NoSuccessor)?;
@@ -153,7 +153,7 @@ impl ControlPlane {
     pub(crate) async fn transfer_by_priority(&self, replica: &Replica) {
         let status = replica.status();
         let is_set = status.voters.values().any(|voter| self.priority(voter.node) != DEFAULT_PRIORITY);
-        if !is_set || self.cluster.is_some() {
+        if !is_set || self.cluster().is_some() {
             return;
         }
         if let Some(to) = self.successor(replica, |member| self.is_voting_candidate(replica, &status, member)) {
@@ -175,7 +175,7 @@ impl ControlPlane {
         status.voters.contains_key(&member.replica)
             && !member.is_vote_only
             && self.is_promotable(group, member.node)
-            && self.cluster.as_ref().is_none_or(stays)
+            && self.cluster().is_none_or(stays)
     }
 }
 

@@ -77,7 +77,7 @@ impl ControlPlane {
     /// Counts the voters of a shard, and those that would remain if `leader` failed.
     pub fn votes(&self, group: GroupId, leader: Option<NodeId>) -> Votes {
         // For each voter: its node, whether it answers, and whether it serves clients.
-        let voters: Vec<(NodeId, bool, bool)> = match &self.cluster {
+        let voters: Vec<(NodeId, bool, bool)> = match self.cluster() {
             Some(cluster) => {
                 let topology = cluster.topology();
                 let replicas =
@@ -126,7 +126,7 @@ impl ControlPlane {
     /// # Errors
     /// The reason why the leader cannot be replaced now.
     pub async fn replace_leader(self: &Arc<Self>, group: GroupId) -> Result<(), NotDone> {
-        let (leader, successor) = match &self.cluster {
+        let (leader, successor) = match self.cluster() {
             Some(_) => self.leader_and_successor(ShardId(group.0)),
             None => {
                 let status = self.home().status();
@@ -181,7 +181,7 @@ impl ControlPlane {
     }
 
     fn leader_and_successor(&self, shard: ShardId) -> Option<(raft::PeerAddress, ReplicaId)> {
-        let cluster = self.cluster.as_ref()?;
+        let cluster = self.cluster()?;
         let (topology, routes) = (cluster.topology()?, cluster.routes());
         let leader = routes.view()?.leader(shard)?.node;
         let overlay = cluster.overlay.lock();

@@ -165,7 +165,7 @@ pub(crate) async fn is_taken(
         let found = NodeId(found.0);
         (found != who && (found == expected || at == claimed)).then_some((expected, found, at))
     })?;
-    let claim = Request::NodeAddress(node.cluster.as_ref()?.meta()?.identity.group, raft::NodeId(who.0), at.clone());
+    let claim = Request::NodeAddress(node.cluster()?.meta()?.identity.group, raft::NodeId(who.0), at.clone());
     drop(transport.request(&any_node_at(&at), Class::Control, claim.encode().into(), ANNOUNCE_TIMEOUT));
     if other == expected {
         return Some(both(other));
@@ -183,7 +183,7 @@ pub(crate) fn check_address_claim(node: &ControlPlane, who: raft::NodeId, claime
 impl ControlPlane {
     /// Logs a warning about other nodes, unless the same warning was logged recently.
     pub(crate) fn warn_once(&self, warning: String) {
-        let (Some(cluster), now_ns) = (&self.cluster, self.clock.monotonic_ns()) else { return };
+        let (Some(cluster), now_ns) = (self.cluster(), self.clock.monotonic_ns()) else { return };
         let mut warned = cluster.warned.lock();
         warned.retain(|_, logged_ns| now_ns.saturating_sub(*logged_ns) < WARN_AGAIN_AFTER_NS);
         if !warned.contains_key(&warning) && warned.len() < WARNINGS_MAX {

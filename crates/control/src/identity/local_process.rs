@@ -6,14 +6,16 @@ use config::Settings;
 use topology::Endpoint;
 
 use crate::identity::process_lease::ProcessLease;
+use crate::lifecycle::Lifecycle;
 
-/// What identifies this process, and where other nodes reach it.
+/// What identifies this process, where other nodes reach it, and whether it serves.
 pub(crate) struct LocalProcess {
     /// A random number that identifies this process. It is used to detect a second process with the same node id,
     /// started from a copy of the node's `dir`.
     pub(crate) run: u64,
     /// Whether this process may act as its node.
     pub(crate) lease: Arc<ProcessLease>,
+    pub(crate) lifecycle: Lifecycle,
     /// The index of this node in `initial-members`; `None` without that directive.
     pub(crate) member_index: Option<usize>,
     /// The IP address at which other nodes reach this machine. It is used if `bind` names no specific address.
@@ -22,7 +24,7 @@ pub(crate) struct LocalProcess {
 
 impl LocalProcess {
     pub(crate) fn new(run: u64, lease: ProcessLease, member_index: Option<usize>, ip: Option<String>) -> Self {
-        Self { run, lease: Arc::new(lease), member_index, ip }
+        Self { run, lease: Arc::new(lease), lifecycle: Lifecycle::default(), member_index, ip }
     }
 
     /// Builds this process's endpoint (its IP address and ports) from the configuration.

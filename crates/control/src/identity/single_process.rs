@@ -70,7 +70,7 @@ impl KnownNodes {
         let (of, me, addresses) = (group_of(node)?, node.id(), node.transport()?.addresses());
         let mut others = addresses.all();
         others.retain(|other| other.node != me);
-        let (local, listed) = match &node.cluster {
+        let (local, listed) = match node.cluster() {
             Some(_) => (node.local_address(), Vec::new()),
             None => match InitialMembers::in_settings(&node.config.current(), node.process.member_index) {
                 Some(listed) => (listed.local().1.address.clone(), listed.others()),
@@ -87,7 +87,7 @@ impl KnownNodes {
 
 /// The group that this node shares with its peers. It is read from the manifest, because the group may not be open yet.
 fn group_of(node: &ControlPlane) -> Option<GroupId> {
-    let identity = if node.cluster.is_some() { node.local.loaded_manifest()?.meta } else { node.local.identity() };
+    let identity = if node.cluster().is_some() { node.local.loaded_manifest()?.meta } else { node.local.identity() };
     identity.map(|identity| identity.group)
 }
 
@@ -126,14 +126,14 @@ async fn check(node: &ControlPlane) -> Result<(), DuplicateProcess> {
         check_for_duplicate(node).await?;
         node.process.lease.renew();
     }
-    let is_heard = match &node.cluster {
+    let is_heard = match node.cluster() {
         Some(cluster) => cluster.meta().is_some_and(|meta| meta.group().is_some_and(is_in_touch)),
         None => node.home().is_in_touch(),
     };
     if !is_heard {
         find_swapped(node).await;
         announce_address(node).await?;
-        if node.cluster.is_none() {
+        if node.cluster().is_none() {
             find_others(node).await;
         }
     }

@@ -24,35 +24,35 @@ const SETTLED_WITHIN_MS: u64 = 10_000;
 impl ControlPlane {
     /// Opens a slot for a manual migration, on this node only. Returns false if too many slots are open.
     pub fn open_slot(&self, slot: Slot, source: MigrationSide, target: MigrationSide) -> bool {
-        let Some(cluster) = &self.cluster else { return false };
+        let Some(cluster) = self.cluster() else { return false };
         cluster.open_slots.insert(slot, self.manual(slot, source, target))
     }
 
     /// The source and the target of a slot that is open here and not yet announced to the topology.
     pub fn open_slot_sides(&self, slot: Slot) -> Option<(MigrationSide, MigrationSide)> {
-        self.cluster.as_ref()?.open_slots.ends(slot)
+        self.cluster()?.open_slots.ends(slot)
     }
 
     /// Records that this node has received SETSLOT MIGRATING for a slot.
     pub fn record_migrating(&self, slot: Slot) {
-        if let Some(cluster) = &self.cluster {
+        if let Some(cluster) = self.cluster() {
             cluster.open_slots.record_migrating(slot);
         }
     }
 
     /// Whether this node got SETSLOT MIGRATING for the slot and has not closed it since.
     pub fn is_migrating(&self, slot: Slot) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.open_slots.is_migrating(slot))
+        self.cluster().is_some_and(|cluster| cluster.open_slots.is_migrating(slot))
     }
 
     /// Whether any slot is open here that is not yet announced to the topology.
     pub fn has_open_slots(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| !cluster.open_slots.is_empty())
+        self.cluster().is_some_and(|cluster| !cluster.open_slots.is_empty())
     }
 
     /// The open slots that are not yet announced to the topology, each with its source and target.
     pub fn unannounced_slots(&self) -> Vec<(Slot, MigrationSide, MigrationSide)> {
-        let all = self.cluster.iter().flat_map(|cluster| cluster.open_slots.all());
+        let all = self.cluster().into_iter().flat_map(|cluster| cluster.open_slots.all());
         all.filter_map(|new| Some((new.slots.iter().next()?, new.source, new.target))).collect()
     }
 
@@ -74,7 +74,7 @@ impl ControlPlane {
             tokio::time::sleep(ANNOUNCE_AFTER).await;
         }
         self.close_open_slot(slot);
-        let topology = self.cluster.as_ref().and_then(Cluster::topology);
+        let topology = self.cluster().and_then(Cluster::topology);
         let known = topology.as_ref().and_then(|topology| topology.migration_of(slot));
         if let Some(known) = known.filter(|known| known.phase == MigrationPhase::Announced) {
             let end = Change::EndMigration {
@@ -91,14 +91,14 @@ impl ControlPlane {
 
     /// Closes a slot that the topology does not know as open.
     pub fn close_open_slot(&self, slot: Slot) {
-        if let Some(cluster) = &self.cluster {
+        if let Some(cluster) = self.cluster() {
             cluster.open_slots.remove(slot);
         }
     }
 
     /// Announces all locally open slots to the topology.
     pub async fn announce_open_slots(&self) {
-        let Some(cluster) = &self.cluster else { return };
+        let Some(cluster) = self.cluster() else { return };
         let waiting = cluster.open_slots.all();
         if waiting.is_empty() {
             return;
@@ -146,7 +146,7 @@ async fn until_closed_or_known(cluster: &Cluster, waiting: &[NewMigration]) {
 
 /// Runs until the node stops. Whenever a slot stays open for `ANNOUNCE_AFTER`, announces it to the topology.
 pub(crate) async fn announce_loop(node: &ControlPlane) {
-    let Some(cluster) = &node.cluster else { return };
+    let Some(cluster) = node.cluster() else { return };
     loop {
         cluster.open_slots.wait().await;
         tokio::time::sleep(ANNOUNCE_AFTER).await;

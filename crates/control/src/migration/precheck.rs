@@ -85,7 +85,7 @@ impl ControlPlane {
 
     /// Sends a request to the current leader of a shard. `None` if no leader answers in time.
     async fn ask_leader_of(&self, shard: ShardId, request: &Request) -> Option<Answer> {
-        let cluster = self.cluster.as_ref()?;
+        let cluster = self.cluster()?;
         let once = async || {
             let leader = cluster.routes().view()?.leader(shard)?.node;
             if leader == cluster.me() {

@@ -68,7 +68,7 @@ impl ControlPlane {
     /// # Errors
     /// The reason why the handoff failed. After a timeout it may still happen.
     pub async fn hand_off_slot(&self, slot: Slot, source: MigrationSide, target: MigrationSide) -> Result<(), NotDone> {
-        let cluster = self.cluster.as_ref().ok_or("This instance has cluster support disabled")?;
+        let cluster = self.cluster().ok_or("This instance has cluster support disabled")?;
         let giving = tokio::time::timeout(HAND_OFF_TIMEOUT, self.hand_off(cluster, slot, source, target));
         giving.await.unwrap_or_else(|_| {
             Err(format!("Slot {slot} has to wait for others that do not arrive: their master or the new one does not answer. Try again")
@@ -115,7 +115,7 @@ impl ControlPlane {
 
     /// Waits until manually handed-off slots have reached their targets, or until a timeout.
     pub async fn until_arrived(&self) {
-        let Some(cluster) = &self.cluster else { return };
+        let Some(cluster) = self.cluster() else { return };
         let mut route_changes = cluster.watch_routes();
         let is_handed_off = |topology: &Topology| topology.migrations().iter().any(|known| known.is_handed_off());
         let arrived = async {
@@ -130,8 +130,7 @@ impl ControlPlane {
 
     /// Waits until the routes that clients see have caught up with this node's current topology, or until a timeout.
     pub async fn until_routes_are_current(&self) {
-        let Some((cluster, known)) = self.cluster.as_ref().and_then(|cluster| Some((cluster, cluster.topology()?)))
-        else {
+        let Some((cluster, known)) = self.cluster().and_then(|cluster| Some((cluster, cluster.topology()?))) else {
             return;
         };
         let mut route_changes = cluster.watch_routes();

@@ -28,7 +28,7 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 
 /// Keeps the announced addresses up to date, for as long as the node runs.
 pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
-    let Some(cluster) = &node.cluster else { return };
+    let Some(cluster) = node.cluster() else { return };
     let mut route_changes = cluster.watch_routes();
     loop {
         let mut pause = ASK_EVERY;

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use raft::NodeId;
 
 use crate::peer::addresses::PeerTransport;
+use crate::proxy_only::downstream::Downstream;
 use crate::pubsub::broadcast::Broadcast;
+use crate::upgrade::formats::FormatAgreement;
 
 /// The future of an encoded answer to a peer's request.
 pub type PendingAnswer = Pin<Box<dyn Future<Output = Bytes> + Send>>;
@@ -29,11 +31,20 @@ pub(crate) struct Network {
     pub(crate) broadcast: Arc<Broadcast>,
     /// Receives the commands of proxy clients, and the requests of the admin API.
     pub(crate) backend: Arc<dyn Backend>,
+    /// The proxy-only nodes that poll this node.
+    pub(crate) downstream: Downstream,
+    /// The format versions that this node and the other nodes can read.
+    pub(crate) formats: FormatAgreement,
 }
 
 impl Network {
-    pub(crate) const fn new(broadcast: Arc<Broadcast>, backend: Arc<dyn Backend>) -> Self {
-        Self { transport: OnceLock::new(), broadcast, backend }
+    pub(crate) const fn new(
+        broadcast: Arc<Broadcast>,
+        backend: Arc<dyn Backend>,
+        downstream: Downstream,
+        formats: FormatAgreement,
+    ) -> Self {
+        Self { transport: OnceLock::new(), broadcast, backend, downstream, formats }
     }
 
     /// The transport to other nodes, once the node runs.

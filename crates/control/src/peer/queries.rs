@@ -35,7 +35,7 @@ impl ControlPlane {
     /// Collects the log index of each node's home replica from the leaders of the shards; see `Answer::Offsets`.
     pub async fn home_offsets(&self) -> BTreeMap<NodeId, u64> {
         let mut offsets = BTreeMap::new();
-        let (Some(cluster), Some(transport)) = (&self.cluster, self.transport()) else { return offsets };
+        let (Some(cluster), Some(transport)) = (self.cluster(), self.transport()) else { return offsets };
         let (Some(topology), routes) = (cluster.topology(), cluster.routes()) else { return offsets };
         let (mut found, mut asked) = (Vec::new(), Vec::new());
         for &shard in topology.shards().keys() {

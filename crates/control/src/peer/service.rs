@@ -198,11 +198,11 @@ impl Peers {
             Some(Request::Change(group, payload)) => self.change(group, payload),
             Some(Request::Leads { group, term, node }) => {
                 let (shard, node) = (topology::ShardId(group.0), topology::NodeId(node.0));
-                self.node.cluster.iter().for_each(|cluster| cluster.announced(shard, term, node));
+                self.node.cluster().into_iter().for_each(|cluster| cluster.announced(shard, term, node));
                 Answer::Accepted(None)
             }
             Some(Request::Failed(report)) => {
-                self.node.cluster.iter().for_each(|cluster| cluster.record_failed(&report));
+                self.node.cluster().into_iter().for_each(|cluster| cluster.record_failed(&report));
                 Answer::Accepted(None)
             }
             Some(Request::Offsets(group)) => self.offsets(group),
@@ -248,7 +248,7 @@ impl Peers {
     }
 
     fn record_stopping(&self, node: NodeId, is_stopping: bool) -> Answer {
-        match (&self.node.cluster, topology::NodeId(node.0)) {
+        match (self.node.cluster(), topology::NodeId(node.0)) {
             (Some(cluster), node) if is_stopping => cluster.record_stopping(node, self.node.clock.monotonic_ns()),
             (Some(cluster), node) => cluster.record_running(node),
             (None, _) => (),
@@ -317,7 +317,7 @@ impl Peers {
             return Answer::Refused("the group's other voters are no majority: it would lose data".to_owned());
         }
         let fresh = Identity { replica: member.replica, initial_voters: Vec::new(), ..identity };
-        if !self.node.single_shard.queue_newcomer(member) {
+        if !self.node.single_shard().is_some_and(|shard| shard.queue_newcomer(member)) {
             return Answer::Refused("other nodes are being admitted".to_owned());
         }
         Answer::Accepted(Some(fresh))

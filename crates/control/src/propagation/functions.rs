@@ -38,7 +38,7 @@ impl ControlPlane {
     /// The function libraries of the cluster, as this node knows them. `None` outside of a cluster, and until the
     /// topology is known.
     pub fn functions(&self) -> Option<Functions> {
-        Some(self.cluster.as_ref()?.topology()?.functions().clone())
+        Some(self.cluster()?.topology()?.functions().clone())
     }
 
     /// Replaces the function libraries of the cluster. Build `payload` from [`Self::functions`], and pass their version
@@ -54,7 +54,7 @@ impl ControlPlane {
     /// Whether all other nodes can read this log entry format. Polls the nodes once more before it returns false.
     pub async fn all_read_entries_of(&self, format: u8) -> bool {
         // The only shard may have written the format already, under a leader that this node has never polled.
-        let is_written = self.cluster.is_none() && self.home().shard.formats.written() >= format;
+        let is_written = self.cluster().is_none() && self.home().shard.formats.written() >= format;
         if is_written && !self.config.current().hold_formats.is_first() {
             return true;
         }
@@ -72,7 +72,7 @@ impl ControlPlane {
     /// Returns false after 2 s, and logs the missing shards; they get the functions as soon as they have a leader that
     /// knows the topology. Also returns false if this node does not know the topology.
     pub async fn functions_are_everywhere(&self, version: u64) -> bool {
-        let Some(topology) = self.cluster.as_ref().and_then(Cluster::topology) else { return false };
+        let Some(topology) = self.cluster().and_then(Cluster::topology) else { return false };
         let mut missing: Vec<ShardId> = topology.shards().keys().copied().collect();
         let asking = async {
             loop {
@@ -94,8 +94,7 @@ impl ControlPlane {
     /// Polls the leaders of `shards`. Returns the shards whose functions are older than `version`, or whose leader does
     /// not answer.
     async fn without_functions(&self, shards: &[ShardId], version: u64) -> Vec<ShardId> {
-        let Some((cluster, topology)) = self.cluster.as_ref().and_then(|cluster| Some((cluster, cluster.topology()?)))
-        else {
+        let Some((cluster, topology)) = self.cluster().and_then(|cluster| Some((cluster, cluster.topology()?))) else {
             return shards.to_vec();
         };
         let (routes, mut asked, mut missing) = (cluster.routes(), Vec::new(), Vec::new());

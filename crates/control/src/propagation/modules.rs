@@ -26,10 +26,10 @@ impl ControlPlane {
 
     /// The version of the functions that this node knows, and their modules.
     pub(crate) fn versioned_modules(&self) -> (u64, ModuleTable) {
-        if let Some(upstream) = &self.upstream {
+        if let Some(upstream) = self.upstream() {
             return upstream.modules.read().clone();
         }
-        let Some(topology) = self.cluster.as_ref().and_then(Cluster::topology) else {
+        let Some(topology) = self.cluster().and_then(Cluster::topology) else {
             return self.home().shard.applied.modules();
         };
         let (functions, mut parsed) = (topology.functions(), self.propagation.parsed_modules.lock());
@@ -44,7 +44,7 @@ impl ControlPlane {
     /// the polls of those that are behind.
     pub(crate) fn oldest_modules_version(&self) -> u64 {
         let own = self.versioned_modules().0;
-        self.downstream.update_modules(own).min(self.home().shard.applied.modules().0)
+        self.network.downstream.update_modules(own).min(self.home().shard.applied.modules().0)
     }
 
     /// Waits until every node knows the modules of this version of the functions. Gives up after 2 s, and does not wait

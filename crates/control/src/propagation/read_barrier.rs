@@ -30,7 +30,7 @@ impl ControlPlane {
     /// Waits until this node's routes include every topology change that any node acknowledged before this call.
     /// Returns false if that takes longer than `timeout`. Outside of a cluster there is nothing to wait for.
     pub async fn topology_read_barrier(&self, timeout: Duration) -> bool {
-        let Some(cluster) = &self.cluster else { return true };
+        let Some(cluster) = self.cluster() else { return true };
         let catching_up = async {
             let version = loop {
                 match self.ask_topology_version(cluster).await {

@@ -23,7 +23,7 @@ impl ControlPlane {
     /// # Errors
     /// [`Undecided`] if the result is not known in time.
     pub async fn change_topology_by(&self, commands: &[Vec<Change>]) -> Result<Vec<Decision>, Undecided> {
-        let cluster = self.cluster.as_ref().ok_or(Undecided)?;
+        let cluster = self.cluster().ok_or(Undecided)?;
         let meta = cluster.meta().ok_or(Undecided)?;
         self.change_topology_of(&meta, commands).await
     }

@@ -35,7 +35,7 @@ impl ControlPlane {
     /// The version of the ACL users that all nodes share; 0 if no command has changed them. After this call,
     /// [`config::Config::users_with_edits`] returns users that are at least as new.
     pub fn users_version(&self) -> u64 {
-        let Some(cluster) = &self.cluster else { return self.config.shared_users_version() };
+        let Some(cluster) = self.cluster() else { return self.config.shared_users_version() };
         let version = cluster.topology().map_or(0, |topology| topology.users().version);
         cluster.renew();
         version
@@ -48,7 +48,7 @@ impl ControlPlane {
     /// # Errors
     /// If the change was refused, no leader was reached, or the outcome is unknown.
     pub async fn replace_users(&self, replica: &Replica, version: u64, payload: &[u8]) -> Result<bool, NotDone> {
-        let Some(cluster) = &self.cluster else { return self.replace_in_shard(replica, version, payload).await };
+        let Some(cluster) = self.cluster() else { return self.replace_in_shard(replica, version, payload).await };
         match self.change_topology(vec![Change::SetUsers { version, payload: payload.into() }]).await {
             Ok(Ok(_)) => {
                 cluster.renew();
@@ -67,7 +67,7 @@ impl ControlPlane {
     /// # Errors
     /// If no majority confirms it.
     pub async fn are_users_newest(&self, replica: &Replica, version: u64) -> Result<bool, NotDone> {
-        let is_confirmed = match &self.cluster {
+        let is_confirmed = match self.cluster() {
             // An empty change acts as a read barrier: it returns once this node has applied all earlier changes.
             Some(_) => self.change_topology(Vec::new()).await.is_ok(),
             None => {
@@ -131,7 +131,7 @@ impl ControlPlane {
         let asking = async {
             loop {
                 missing = self.without_users(&missing, version).await;
-                let proxies_have_them = self.downstream.users_versions().iter().all(|known| *known >= version);
+                let proxies_have_them = self.network.downstream.users_versions().iter().all(|known| *known >= version);
                 if proxies_have_them && missing.iter().all(|node| self.has_failed(node.node)) {
                     return;
                 }
@@ -156,7 +156,7 @@ impl ControlPlane {
 
     /// Whether the leader of the metadata group has reported this node as failed.
     pub(crate) fn has_failed(&self, node: NodeId) -> bool {
-        let Some(cluster) = &self.cluster else { return false };
+        let Some(cluster) = self.cluster() else { return false };
         cluster.overlay.lock().mark_of(topology::NodeId(node.0)) == Mark::Failed
     }
 
@@ -169,10 +169,10 @@ impl ControlPlane {
     /// Whether this node belongs to a cluster and has no contact with the leader of the metadata group, so its topology
     /// may be stale. A proxy-only node is cut off while no member answers it.
     pub fn is_cut_off(&self) -> bool {
-        if let Some(upstream) = &self.upstream {
+        if let Some(upstream) = self.upstream() {
             return upstream.source_count() == 0;
         }
-        self.cluster.as_ref().is_some_and(|cluster| cluster.meta().is_none_or(|meta| meta.is_cut_off()))
+        self.cluster().is_some_and(|cluster| cluster.meta().is_none_or(|meta| meta.is_cut_off()))
     }
 }
 

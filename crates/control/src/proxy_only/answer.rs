@@ -31,12 +31,12 @@ const UNREADABLE: &str = "it cannot read the request of this proxy: upgrade the 
 impl ControlPlane {
     /// How many proxy-only nodes get their routes and users from this node.
     pub fn proxy_only_count(&self) -> usize {
-        self.downstream.users_versions().len()
+        self.network.downstream.users_versions().len()
     }
 
     /// The oldest version of the ACL users on this node and on the proxy-only nodes that poll it.
     pub(crate) fn oldest_users_version(&self) -> u64 {
-        self.downstream.users_versions().into_iter().fold(self.config.durable_users_version(), u64::min)
+        self.network.downstream.users_versions().into_iter().fold(self.config.durable_users_version(), u64::min)
     }
 }
 
@@ -58,8 +58,8 @@ async fn report(node: &ControlPlane, proxy: NodeId, watch: Watch) -> Result<Repo
     if watch.cluster.is_none() && !confirm_state(node).await {
         return Err(NO_MAJORITY.into());
     }
-    let _poll = node.downstream.open_poll(proxy, &watch).ok_or(TOO_MANY)?;
-    let (mut routes, mut access) = (node.watch_leaders(), node.downstream.access_changes.subscribe());
+    let _poll = node.network.downstream.open_poll(proxy, &watch).ok_or(TOO_MANY)?;
+    let (mut routes, mut access) = (node.watch_leaders(), node.network.downstream.access_changes.subscribe());
     let newer_modules = || Some(node.versioned_modules()).filter(|(version, _)| *version > watch.modules_version);
     if watch.seen == Some(stamp(node)) && newer_modules().is_none() {
         tokio::select! {
@@ -95,10 +95,10 @@ async fn report(node: &ControlPlane, proxy: NodeId, watch: Watch) -> Result<Repo
 
 /// Returns the id of this node's cluster, if the node can serve a proxy that expects this one.
 pub(crate) fn check_cluster(node: &ControlPlane, expected: Option<GroupId>) -> Result<GroupId, NotDone> {
-    let own = match &node.cluster {
+    let own = match node.cluster() {
         Some(cluster) => cluster.routes().view().map(|view| GroupId(view.cluster().0)),
         None if node.home().group().is_some_and(|group| group.me().is_vote_only) => return Err(VOTE_ONLY.into()),
-        None => node.single_shard.group.get().copied(),
+        None => node.single_shard().and_then(|shard| shard.group.get().copied()),
     };
     match (own.filter(|_| node.is_loaded()), expected) {
         (None, _) => Err(STARTING.into()),
@@ -113,7 +113,7 @@ pub(crate) fn check_cluster(node: &ControlPlane, expected: Option<GroupId>) -> R
 /// Waits until this node has all changes that were acknowledged so far. A node that is still catching up may not know
 /// that there are users at all.
 pub(crate) async fn confirm_state(node: &ControlPlane) -> bool {
-    if node.cluster.is_some() {
+    if node.cluster().is_some() {
         return node.topology_read_barrier(POLL_WAIT).await;
     }
     let home = node.home();
@@ -123,23 +123,23 @@ pub(crate) async fn confirm_state(node: &ControlPlane) -> bool {
 
 /// Each number is a sum of counters that only rise. The random number of the process makes it differ after a restart.
 pub(crate) fn stamp(node: &ControlPlane) -> Stamp {
-    let membership = if node.cluster.is_some() { 0 } else { node.home().status().membership_index };
+    let membership = if node.cluster().is_some() { 0 } else { node.home().status().membership_index };
     let routes = *node.watch_leaders().borrow() + membership;
     let access = node.config.version() + node.config.users_version() + node.config.shared_users_version();
     Stamp { routes: routes.wrapping_add(node.process.run), access: access.wrapping_add(node.process.run) }
 }
 
 fn cached_table(node: &ControlPlane, stamp: u64) -> Option<Arc<RouteTable>> {
-    let cached = node.downstream.table.lock().clone().filter(|(of, _)| *of == stamp);
+    let cached = node.network.downstream.table.lock().clone().filter(|(of, _)| *of == stamp);
     let table = cached.map(|(_, table)| table).or_else(|| local_table(node).map(Arc::new))?;
-    *node.downstream.table.lock() = Some((stamp, Arc::clone(&table)));
+    *node.network.downstream.table.lock() = Some((stamp, Arc::clone(&table)));
     Some(table)
 }
 
 fn local_table(node: &ControlPlane) -> Option<RouteTable> {
     let addresses = node.transport()?.addresses();
-    let Some(cluster) = &node.cluster else {
-        let (shard, status) = (ShardId(node.single_shard.group.get()?.0), node.home().status());
+    let Some(cluster) = node.cluster() else {
+        let (shard, status) = (ShardId(node.single_shard()?.group.get()?.0), node.home().status());
         let leader = |leader: &Member| (shard, Leader { term: status.term, node: topology::NodeId(leader.node.0) });
         let shown = status.voters.values().chain(status.learners.values()).filter(|member| !member.is_vote_only);
         let newest = |member: &Member| Some(PeerAddress { node: member.node, address: addresses.newest(member.node)? });
@@ -206,7 +206,7 @@ pub(crate) fn pubsub(node: &Arc<ControlPlane>, proxy: NodeId, request: Bytes) ->
             })
         }
         Some((_, PubSubRequest::Leave)) => {
-            node.downstream.feed.lock().leave(proxy);
+            node.network.downstream.feed.lock().leave(proxy);
             Box::pin(std::future::ready(Bytes::new()))
         }
         None => Box::pin(std::future::ready(Bytes::new())),
@@ -215,7 +215,7 @@ pub(crate) fn pubsub(node: &Arc<ControlPlane>, proxy: NodeId, request: Bytes) ->
 
 /// Waits until the feed has messages for the proxy, or for [`POLL_WAIT`].
 async fn fetch(node: Arc<ControlPlane>, proxy: NodeId, asked: Option<u64>) -> Bytes {
-    let (downstream, now) = (&node.downstream, Instant::now());
+    let (downstream, now) = (&node.network.downstream, Instant::now());
     let mut changes = downstream.feed_changes.subscribe();
     let Some(mut position) = downstream.feed.lock().renew(proxy, asked, now) else { return Bytes::new() };
     // Make publishers fill the outboxes BEFORE the proxy acknowledges its SUBSCRIBE.
@@ -240,7 +240,7 @@ pub(crate) fn start_sweeping(node: &Arc<ControlPlane>) {
         loop {
             outboxes.until_has_proxies().await;
             sleep(SWEEP_EVERY).await;
-            let mut feed = node.downstream.feed.lock();
+            let mut feed = node.network.downstream.feed.lock();
             feed.sweep(Instant::now());
             outboxes.set_has_proxies(feed.has_readers());
         }

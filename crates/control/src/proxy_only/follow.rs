@@ -186,7 +186,7 @@ impl Follower {
         self.fetchers.borrow_mut().follow(cluster, &table.members);
         self.upstream.set_table(table);
         // Serve clients only AFTER the users apply.
-        self.node.lifecycle.set_loaded();
+        self.node.process.lifecycle.set_loaded();
     }
 }
 

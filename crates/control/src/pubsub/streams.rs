@@ -114,7 +114,7 @@ impl Members {
 pub(crate) async fn run(node: Arc<ControlPlane>, transport: PeerTransport) {
     let outboxes = &node.network.broadcast.outboxes;
     let mut streams = BTreeMap::<NodeId, StreamTask>::new();
-    let mut route_changes = node.cluster.as_ref().map(Cluster::watch_routes);
+    let mut route_changes = node.cluster().map(Cluster::watch_routes);
     let mut members = Members::of(&node.home());
     loop {
         if streams.is_empty() && outboxes.is_wanted_by_members() {
@@ -133,7 +133,7 @@ pub(crate) async fn run(node: Arc<ControlPlane>, transport: PeerTransport) {
         }
         streams.retain(|_, owned| !owned.stream.has_ended.get());
         let (published, flush) = outboxes.take();
-        node.downstream.publish(&published, flush.as_ref());
+        node.network.downstream.publish(&published, flush.as_ref());
         if published.is_empty() && streams.is_empty() {
             // The next message opens new streams.
             outboxes.set_wanted(true);
@@ -163,7 +163,7 @@ pub(crate) async fn run(node: Arc<ControlPlane>, transport: PeerTransport) {
 /// Opens streams to nodes that are new, and ends those to nodes that have left.
 fn follow_nodes(node: &Arc<ControlPlane>, transport: &PeerTransport, streams: &mut BTreeMap<NodeId, StreamTask>) {
     let mut others = node.other_nodes();
-    others.retain(|other| node.formats.may_read_messages(other.node, PUBLISH_FORMAT));
+    others.retain(|other| node.network.formats.may_read_messages(other.node, PUBLISH_FORMAT));
     streams.retain(|node, _| others.iter().any(|other| other.node == *node));
     for to in others {
         streams.entry(to.node).or_insert_with(|| {
@@ -188,7 +188,7 @@ fn follow_nodes(node: &Arc<ControlPlane>, transport: &PeerTransport, streams: &m
 /// Whether clients see the node `other` as a member of the shard that owns `slot`. They do if the shard is that node's
 /// home, or if that node leads the shard.
 fn shows(node: &ControlPlane, other: NodeId, slot: Slot) -> bool {
-    let Some(cluster) = &node.cluster else { return true };
+    let Some(cluster) = node.cluster() else { return true };
     let (other, routes) = (topology::NodeId(other.0), cluster.routes());
     let Some(route) = routes.view().and_then(|view| view.route(slot)) else { return false };
     let is_home = |topology: Arc<topology::Topology>| topology.node(other).is_some_and(|node| node.home == route.shard);

@@ -201,7 +201,7 @@ pub(crate) async fn wait_for_decision(
         let asked = members.members().filter(|member| member.node != node.id()).map(Member::address);
         let asked: Vec<_> = asked.chain(others.iter().cloned()).collect();
         let mut answers = ask_in_turn(node, transport, identity, asked.iter().cloned()).await;
-        if answers.is_led() && node.cluster.is_none() {
+        if answers.is_led() && node.cluster().is_none() {
             stop_outdated_leader(node, store, transport, identity).await;
             answers = ask_in_turn(node, transport, identity, asked.into_iter()).await;
         }
@@ -293,7 +293,7 @@ async fn ask_in_turn(
     let mut answers = Answers { local: node.id(), held: BTreeMap::new(), replaced: BTreeSet::new() };
     // Match voters by address only outside of a cluster. In a cluster, another node may have taken over the address of
     // a node that has moved.
-    let matches_by_address = node.cluster.is_none();
+    let matches_by_address = node.cluster().is_none();
     let is_meta = node.local.manifest().meta.is_some_and(|meta| meta.group == identity.group);
     let request = Request::ReplicaLog { group: identity.group, replica: identity.replica };
     let mut heard = BTreeSet::new();

@@ -72,7 +72,7 @@ pub(crate) async fn check_at_start(
         }
     }
     if is_outdated {
-        node.lifecycle.fail(Failure::OutdatedDirectory);
+        node.process.lifecycle.fail(Failure::OutdatedDirectory);
         return std::future::pending().await;
     }
     Ok(if members.members().count() > 1 { first_term(node.clock.wall_ms()) } else { 0 })
@@ -112,7 +112,7 @@ pub(crate) async fn stop_outdated_leader(
     transport: &PeerTransport,
     identity: &Identity,
 ) {
-    if node.cluster.is_some() || !(node.is_peered() || node.process.member_index.is_some()) {
+    if node.cluster().is_some() || !(node.is_peered() || node.process.member_index.is_some()) {
         return;
     }
     let Ok(members) = StoredMembers::read(store, identity.group).await else { return };
@@ -144,7 +144,7 @@ pub(crate) fn answer(node: &ControlPlane, group: GroupId, index: u64) -> Answer 
     if !status.leads_alone() {
         return Answer::NotNow;
     }
-    node.lifecycle.fail(Failure::OutdatedDirectory);
+    node.process.lifecycle.fail(Failure::OutdatedDirectory);
     Answer::Index(status.membership_index)
 }
 
@@ -156,6 +156,6 @@ pub(crate) fn check_announcement(node: &ControlPlane, group: &Group, voters: &[(
     // A deposed leader may announce longer logs too, but of an earlier term.
     let is_later = |(replica, upto): &(ReplicaId, LogId)| *replica != local && upto.term > status.membership_term;
     if status.leads_alone() && names_local && voters.iter().any(is_later) {
-        node.lifecycle.fail(Failure::OutdatedDirectory);
+        node.process.lifecycle.fail(Failure::OutdatedDirectory);
     }
 }

@@ -141,7 +141,7 @@ pub(crate) async fn detect_loss(
         }
     }
     // Outside of a cluster, whichever node is at a member's address counts as that member.
-    let is_by_address = node.cluster.is_none();
+    let is_by_address = node.cluster().is_none();
     let address = |voter: &Member| if is_by_address { any_node_at(&voter.peer_address) } else { voter.address() };
     let mut quorums = Quorums::default();
     let is_other = |voter: &&Member| voter.replica != local && voter.node != node.id();

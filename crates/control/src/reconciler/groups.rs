@@ -91,11 +91,11 @@ pub(super) async fn open_replica(reconciler: &Reconciler, identity: Identity) ->
         known,
         &node.propagation.applied_settings,
     )?;
-    replica.shard.formats.read(node.formats.local().entry);
+    replica.shard.formats.read(node.network.formats.local().entry);
     node.resources.set_crash_marker(&replica, group_id);
     let replica = Arc::new(replica);
     let weak = Arc::downgrade(node);
-    replica.shard.role.redirect_by(Box::new(move |slot, client| weak.upgrade()?.cluster.as_ref()?.moved(slot, client)));
+    replica.shard.role.redirect_by(Box::new(move |slot, client| weak.upgrade()?.cluster()?.moved(slot, client)));
     // Register the replica BEFORE its group is opened, so that messages for the group find the replica and wait.
     reconciler.cluster().replicas.lock().insert(shard, Arc::clone(&replica));
     let group = open_group(reconciler, &identity, replica.machine.clone(), None).await?;

@@ -69,7 +69,7 @@ async fn request_until_leading(node: &ControlPlane, refusal: &mut Option<NotDone
     if home.leads() {
         return Err("You should send CLUSTER FAILOVER to a replica".into());
     }
-    let (Some(group), Some(cluster)) = (home.group(), &node.cluster) else { return Err(NOT_READY.into()) };
+    let (Some(group), Some(cluster)) = (home.group(), node.cluster()) else { return Err(NOT_READY.into()) };
     node.request_promotion(group.id());
     // A replica that has just started cannot be elected yet.
     group.eligible().await;
@@ -163,7 +163,7 @@ pub(crate) async fn answer_transfer(node: Arc<ControlPlane>, group: GroupId, to:
     else {
         return Answer::Refused("Another node leads by now, ask again".to_owned());
     };
-    let (status, cluster) = (replica.status(), node.cluster.as_ref());
+    let (status, cluster) = (replica.status(), node.cluster());
     // A replica that is about to lose its vote would have to transfer leadership again.
     if status.is_joint() || cluster.is_some_and(|cluster| !is_wanted_to_vote(cluster, group, to)) {
         return Answer::NotNow;

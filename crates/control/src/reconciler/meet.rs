@@ -144,7 +144,7 @@ async fn meet(reconciler: &Reconciler, address: &str) -> Attempt {
 
 /// Checks in advance whether a MEET is certain to fail, and returns the reason if so.
 pub async fn forbids(node: &ControlPlane, meet: &Meet) -> Option<String> {
-    let (topology, transport) = (node.cluster.as_ref()?.topology()?, node.transport()?);
+    let (topology, transport) = (node.cluster()?.topology()?, node.transport()?);
     let other = ask(transport, &any_node_at(&meet.address), &Request::Hello).await;
     let Some(Answer::Cluster { cluster, nodes, .. }) = other else { return None };
     let count = usize::try_from(nodes).unwrap_or(usize::MAX);
@@ -334,7 +334,7 @@ async fn log_replaced(reconciler: Reconciler, meta: Arc<Meta>, local: Functions,
 
 /// Answers requests about meeting and joining.
 pub(crate) async fn answer(node: Arc<ControlPlane>, request: Request) -> Answer {
-    let Some(cluster) = &node.cluster else { return Answer::Refused("the node is not one of a cluster".to_owned()) };
+    let Some(cluster) = node.cluster() else { return Answer::Refused("the node is not one of a cluster".to_owned()) };
     let (Some(meta), Some(topology)) = (cluster.meta(), cluster.topology()) else {
         return Answer::NotNow;
     };
@@ -368,9 +368,7 @@ async fn admit(node: &ControlPlane, meta: &Meta, payload: &[u8]) -> Answer {
     let Some(changes) = changes.ok().filter(is_join) else {
         return Answer::Refused("the request does not name the node to admit".to_owned());
     };
-    if let ([Change::Join(joiner)], Some(topology)) =
-        (changes.as_slice(), node.cluster.as_ref().and_then(Cluster::topology))
-    {
+    if let ([Change::Join(joiner)], Some(topology)) = (changes.as_slice(), node.cluster().and_then(Cluster::topology)) {
         let address = peer(joiner.node, &joiner.endpoint);
         if let Some(why) = negotiation::forbids_joining(node, &topology, &address).await {
             return Answer::Refused(why);

@@ -44,7 +44,8 @@ async fn check(reconciler: &Reconciler) -> Result<Identity, NotDone> {
     if !meta.is_cut_off() && node.topology_read_barrier(ANSWER_WITHIN).await {
         return Err("The metadata group has a leader again".into());
     }
-    node.formats
+    node.network
+        .formats
         .check_topology(&[], node.config.current().hold_formats.is_first(), WITH_RECOVERIES)
         .map_err(|why| why.to_string())?;
     Ok(meta.identity.clone())

@@ -33,7 +33,7 @@ const NOT_GONE: &str = "The cluster has let the node go, but a group still count
 /// CLUSTER RESET: leaves the cluster, drops all data and bootstraps a single-node cluster. SOFT keeps the node id; HARD
 /// replaces it.
 pub async fn reset(node: &Arc<ControlPlane>, hard: bool) -> Result<(), NotDone> {
-    let cluster = node.cluster.as_ref().ok_or("The node is none of a cluster")?;
+    let cluster = node.cluster().ok_or("The node is none of a cluster")?;
     let meta = cluster.meta().ok_or("The node is not ready yet")?;
     let Ok(topology) = tokio::time::timeout(LEAVE_WITHIN, meta.wait_for(|_| true)).await else {
         // The node may belong to a cluster that was lost before this node received any topology.

@@ -27,12 +27,12 @@ impl ControlPlane {
     /// omitting that line changes nothing. Values that were set on the proxy port replace those of the file.
     fn propose_configured_settings(&self, replica: &Replica) {
         let has_peers = self.is_peered() && !(sole_voter::is_alone(self) && self.other_nodes().is_empty());
-        let is_single = self.process.member_index.is_none() && !has_peers && self.cluster.is_none();
+        let is_single = self.process.member_index.is_none() && !has_peers && self.cluster().is_none();
         let is_empty = replica.shard.applied.revision() == 0;
         let stored = self.propagation.applied_settings.stored(replica);
         let defaults = ShardSettings::default().to_pairs();
         let is_new = match &stored {
-            _ if self.cluster.is_none() => is_empty,
+            _ if self.cluster().is_none() => is_empty,
             Some(stored) => is_empty && *stored == defaults,
             None => true,
         };
@@ -68,7 +68,7 @@ impl ControlPlane {
         }
         // Outside of a cluster, start to serve clients once a leader is known. A cluster node starts earlier, as soon
         // as it knows where to redirect them.
-        if self.cluster.is_none()
+        if self.cluster().is_none()
             && (replica.shard.role.serving_state() != ServingState::Leaderless || interim.is_some() && status.ready)
         {
             self.answer_clients();
@@ -89,7 +89,7 @@ impl ControlPlane {
             self.transfer_by_priority(replica).await;
             replica.transfer_leadership_to_any(self).await;
         }
-        if let Some(meta) = self.cluster.as_ref().and_then(Cluster::meta) {
+        if let Some(meta) = self.cluster().and_then(Cluster::meta) {
             meta.transfer_leadership_to_any().await;
         }
     }
@@ -97,7 +97,7 @@ impl ControlPlane {
     /// Waits, within a bound, until the routes name the successors of this node. If it stopped earlier, cluster clients
     /// would be sent to a closed port, and would use up their retries there.
     pub async fn until_successors_are_shown(&self) {
-        let Some(cluster) = &self.cluster else { return };
+        let Some(cluster) = self.cluster() else { return };
         let began = Instant::now();
         let mut leader_known = began;
         while began.elapsed() < SUCCESSOR_SHOWN_WITHIN && leader_known.elapsed() < SUCCESSOR_ELECTED_WITHIN {
@@ -118,7 +118,7 @@ impl ControlPlane {
 
     /// Tells the other nodes of the cluster that this one is stopping.
     fn announce_stopping(&self) {
-        let (Some(cluster), Some(transport)) = (&self.cluster, self.transport()) else { return };
+        let (Some(cluster), Some(transport)) = (self.cluster(), self.transport()) else { return };
         let Some(topology) = cluster.topology() else { return };
         let mut has_announced_stopping = cluster.has_announced_stopping.lock();
         *has_announced_stopping = true;
@@ -128,7 +128,7 @@ impl ControlPlane {
     /// Whether clients are shown this member of a shard's group. In a cluster, the shard must be the home of the
     /// member's node.
     pub fn is_visible(&self, group: GroupId, member: &Member) -> bool {
-        let Some(topology) = self.cluster.as_ref().and_then(Cluster::topology) else { return !member.is_vote_only };
+        let Some(topology) = self.cluster().and_then(Cluster::topology) else { return !member.is_vote_only };
         topology.node(topology::NodeId(member.node.0)).is_some_and(|node| node.home.0 == group.0)
     }
 }

@@ -74,7 +74,7 @@ pub(crate) async fn open_group(
             let client = format!("127.0.0.1:{}", settings.client_port());
             let identity = bootstrap(node, vec![(node.id(), String::new(), client)], 0);
             node.local.save_identity(&identity)?;
-            node.single_shard.bootstrapped_ns.get_or_init(|| node.clock.monotonic_ns());
+            node.expect_single_shard().bootstrapped_ns.get_or_init(|| node.clock.monotonic_ns());
             identity
         }
         (None, Some(listed)) => {
@@ -94,7 +94,7 @@ pub(crate) async fn open_group(
     second_master::restore_superseded(node, identity.group);
     // Set the group id BEFORE the log is opened, so that the shard settings that are read from the log also set the
     // log's durability.
-    let _ = node.single_shard.group.set(identity.group);
+    let _ = node.expect_single_shard().group.set(identity.group);
     replica.begin(identity.hash_key);
     node.resources.set_crash_marker(replica, identity.group);
     let me = member_of(node, &identity, listed.as_ref(), &settings);

@@ -65,7 +65,8 @@ impl ControlPlane {
     fn open_port(&self) -> io::Result<()> {
         let port = self.config.current().on_demand_peer_port();
         let too_high = || io::Error::other("port + 10000 exceeds 65535, so there is no port for other servers");
-        (self.single_shard.open_port)(port.ok_or_else(too_high)?)
+        let shard = self.single_shard().ok_or_else(|| io::Error::other("it has no shard of its own"))?;
+        (shard.open_port)(port.ok_or_else(too_high)?)
     }
 
     /// Opens the peer port until the next start. `host` is the host at which the asking server has reached this one.
@@ -74,7 +75,7 @@ impl ControlPlane {
     /// The reason why this server cannot accept peers.
     pub fn listen_to_peers(&self, host: &str) -> Result<(), NotDone> {
         let settings = self.config.current();
-        if self.cluster.is_some() {
+        if self.cluster().is_some() {
             return Err("it is a node of a cluster: CLUSTER REPLICATE makes replicas there".into());
         }
         if !is_loopback(host) && settings.peer_secret().is_empty() && !settings.encrypts_peers() {
@@ -215,7 +216,7 @@ async fn ask_all(transport: &PeerTransport, me: &Member, known: &[String]) -> Re
 /// Answers a server that asks for admission.
 pub(crate) fn admit(node: &ControlPlane, member: Member) -> Answer {
     let home = node.home();
-    let has_peers = node.is_peered() || node.cluster.is_none() && node.process.member_index.is_some();
+    let has_peers = node.is_peered() || node.cluster().is_none() && node.process.member_index.is_some();
     let (Some(group), Some(identity), true) = (home.group(), node.local.identity(), has_peers) else {
         return Answer::Refused("this server has no peers, or is not ready yet".to_owned());
     };
@@ -234,7 +235,7 @@ pub(crate) fn admit(node: &ControlPlane, member: Member) -> Answer {
     if member.is_vote_only && !(node.is_peered() && needs_vote_only_member(&inspect_members(node, group))) {
         return Answer::NotNow;
     }
-    match node.single_shard.voter_set.lock().expect(member, node.clock.monotonic_ns()) {
+    match node.single_shard().is_some_and(|shard| shard.voter_set.lock().expect(member, node.clock.monotonic_ns())) {
         true => Answer::Accepted(Some(fresh)),
         false => Answer::Refused("other servers are being admitted".to_owned()),
     }
@@ -270,7 +271,7 @@ pub(crate) async fn watch_admission(node: Arc<ControlPlane>, group: raft::Group,
                 return if theirs == group.id() {
                     drop_vote(&node)
                 } else {
-                    node.lifecycle.fail(Failure::ShardReplaced)
+                    node.process.lifecycle.fail(Failure::ShardReplaced)
                 };
             }
         }
@@ -304,7 +305,7 @@ fn known_addresses<'a>(node: &ControlPlane, members: impl Iterator<Item = &'a Me
 
 /// Drops the replica of a vote-only node, and fails the node.
 fn drop_vote(node: &ControlPlane) {
-    node.lifecycle.fail(match node.local.change_manifest(|manifest| manifest.shards.clear()) {
+    node.process.lifecycle.fail(match node.local.change_manifest(|manifest| manifest.shards.clear()) {
         Ok(()) => Failure::VoteReassigned,
         Err(why) => Failure::Fatal(why.to_string()),
     });

@@ -29,14 +29,14 @@ const ASK_EVERY: Duration = Duration::from_secs(2);
 impl ControlPlane {
     /// The server that has superseded this one, if any. A superseded server serves no data.
     pub fn superseded_by(&self) -> Option<Rival> {
-        self.single_shard.conflicts.superseding()
+        self.single_shard()?.conflicts.superseding()
     }
 
     /// Whether this server has just started empty, and may be a master whose replicas have not reached it yet. Replicas
     /// on other machines need a secret or TLS, so a server with neither serves at once.
     pub fn may_have_lost_directory(&self) -> bool {
         let is_recent = |at_ns: &u64| self.clock.monotonic_ns().saturating_sub(*at_ns) < FOUND_WITHIN_NS;
-        self.single_shard.bootstrapped_ns.get().is_some_and(is_recent) && {
+        self.single_shard().and_then(|shard| shard.bootstrapped_ns.get()).is_some_and(is_recent) && {
             let settings = self.config.current();
             !settings.peer_secret().is_empty() || settings.encrypts_peers()
         }
@@ -44,12 +44,12 @@ impl ControlPlane {
 
     /// The server with other data, if this server has just heard of one.
     pub fn rival(&self) -> Option<Rival> {
-        self.single_shard.conflicts.recent(self.clock.monotonic_ns())
+        self.single_shard()?.conflicts.recent(self.clock.monotonic_ns())
     }
 
     /// Serves data again. No other server can supersede this one until its next start.
     pub fn ignore_other_master(&self) {
-        self.single_shard.conflicts.ignore();
+        self.single_shard().iter().for_each(|shard| shard.conflicts.ignore());
         store_superseded(self, None);
     }
 
@@ -76,7 +76,9 @@ async fn notify(node: &ControlPlane, peer: &PeerAddress, member: Option<&Member>
             member: member.map(|member| member.node),
             role: if serves { RivalRole::Master } else { RivalRole::Superseded },
         };
-        node.single_shard.conflicts.record(rival, node.clock.monotonic_ns());
+        if let Some(shard) = node.single_shard() {
+            shard.conflicts.record(rival, node.clock.monotonic_ns());
+        }
     }
     has_answered
 }
@@ -88,7 +90,7 @@ pub(super) fn restore_superseded(node: &ControlPlane, own: GroupId) {
             tracing::error!(
                 "{address} has superseded this server, which serves nothing. `cairn-admin status` says what to do"
             );
-            node.single_shard.conflicts.supersede(Rival::master(&address));
+            node.expect_single_shard().conflicts.supersede(Rival::master(&address));
         }
         _ => store_superseded(node, None),
     }
@@ -110,15 +112,15 @@ fn own_address(node: &ControlPlane, group: &Group) -> String {
 pub(crate) fn answer(node: &ControlPlane, group: GroupId, sender: String, leads: bool) -> Answer {
     let home = node.home();
     let is_other = |own: &&Group| own.id() != group && (leads || !own.id().continues(group));
-    let Some(own) = home.group().filter(is_other).filter(|_| home.leads() && node.cluster.is_none()) else {
+    let Some((own, shard)) = home.group().filter(is_other).filter(|_| home.leads()).zip(node.single_shard()) else {
         return Answer::NotNow;
     };
-    let conflicts = &node.single_shard.conflicts;
+    let conflicts = &shard.conflicts;
     let now_ns = node.clock.monotonic_ns();
     let role = if leads { RivalRole::Master } else { RivalRole::Replica };
     let rival = Rival { address: sender, member: None, role };
     conflicts.record(rival.clone(), now_ns);
-    let is_new = node.single_shard.bootstrapped_ns.get().is_some_and(|at_ns| now_ns - at_ns < NEW_FOR_NS);
+    let is_new = shard.bootstrapped_ns.get().is_some_and(|at_ns| now_ns - at_ns < NEW_FOR_NS);
     let is_chosen = !node.other_nodes().is_empty() || sole_voter::is_alone(node) || own.id().shares_origin(group);
     if !is_chosen && (leads || is_new) && conflicts.supersede(rival.clone()) {
         store_superseded(node, Some((own.id(), rival.address.clone())));

@@ -17,7 +17,7 @@ const APPLICANTS_MAX: usize = 64;
 /// Opens the peer port with this number, if it is not open yet.
 pub type OpenPort = Box<dyn Fn(u16) -> io::Result<()> + Send + Sync>;
 
-/// The state that the modules in `single_shard/` maintain. A node of a cluster does not use it.
+/// The state that the modules in `single_shard/` maintain.
 pub(crate) struct SingleShard {
     /// The node's only group, once it is known.
     pub(crate) group: Arc<OnceLock<GroupId>>,

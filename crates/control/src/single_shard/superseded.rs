@@ -93,10 +93,10 @@ pub(crate) async fn wait_unless_current(
         let is_recovered = survey.is_recovered();
         let Some(survivor) = &known else { return Ok(end_ms) };
         if !is_recovered && survey.has_master(transport).await {
-            node.single_shard.conflicts.clear();
+            node.expect_single_shard().conflicts.clear();
             return mark(node, None).map(|()| end_ms);
         }
-        if node.single_shard.conflicts.supersede(Rival::master(survivor)) {
+        if node.expect_single_shard().conflicts.supersede(Rival::master(survivor)) {
             tracing::error!(
                 "{survivor} has continued the shard without this server, which serves nothing any more. If it has \
                  writes that are missing there, stop it and run `cairn-admin recover --dir DIR --output BACKUP`"
@@ -154,7 +154,7 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, group: Group, transport: Peer
                 drop(group.quarantine().await);
             }
             let superseded = |()| Failure::Superseded(survivor.client_address.clone());
-            return node.lifecycle.fail(marked.map_or_else(|why| Failure::Fatal(why.to_string()), superseded));
+            return node.process.lifecycle.fail(marked.map_or_else(|why| Failure::Fatal(why.to_string()), superseded));
         }
         unheard.retain(|node| survey.groups.iter().all(|(member, _)| member.node != *node));
         if unheard.is_empty() {

@@ -44,7 +44,7 @@ pub(crate) fn inspect_members(node: &ControlPlane, group: &Group) -> Vec<(Member
     let server_lost_ms = node.config.current().cluster_voter_replace_after_ms;
     let is_interim = node.is_interim_leader(group.id());
     let has_vote_only_member = status.voters.values().any(|member| member.is_vote_only);
-    let mut voter_set = node.single_shard.voter_set.lock();
+    let Some(mut voter_set) = node.single_shard().map(|shard| shard.voter_set.lock()) else { return Vec::new() };
     let led_ms = now_ns.saturating_sub(voter_set.led_since_ns) / 1_000_000;
     // A server counts as silent earlier if it has not answered since a new server asked to join: it has probably just
     // failed, and the new server is its replacement.
@@ -116,7 +116,7 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
         }
         let leads = now.leads() && now.ready;
         {
-            let mut voter_set = node.single_shard.voter_set.lock();
+            let mut voter_set = node.expect_single_shard().voter_set.lock();
             match (leads, voter_set.led_since_ns) {
                 (true, 0) => voter_set.led_since_ns = node.clock.monotonic_ns(),
                 (false, 1..) => *voter_set = VoterSet::default(),
@@ -161,7 +161,7 @@ async fn take_step(node: &ControlPlane, group: &Group, status: &Status, local: M
     }
     let now_ns = node.clock.monotonic_ns();
     if node
-        .single_shard
+        .expect_single_shard()
         .voter_set
         .lock()
         .extra_vote
@@ -231,7 +231,8 @@ pub(crate) async fn grant_vote(node: &ControlPlane, led: &Replica, to: ReplicaId
     if status.voters.len().is_multiple_of(2) || status.is_joint() {
         return Err("The voters of the shard are changing, ask again".into());
     }
-    node.single_shard.voter_set.lock().extra_vote = Some((status.term, node.clock.monotonic_ns() + EXTRA_VOTE_FOR_NS));
+    node.expect_single_shard().voter_set.lock().extra_vote =
+        Some((status.term, node.clock.monotonic_ns() + EXTRA_VOTE_FOR_NS));
     tracing::info!("a replica gets a vote, so that it can be promoted");
     let change = async {
         group.change_voters(status.voters.keys().copied().chain([to]).collect(), true).await.ok()?;
@@ -245,26 +246,30 @@ pub(crate) async fn grant_vote(node: &ControlPlane, led: &Replica, to: ReplicaId
 impl ControlPlane {
     /// Whether this module chooses the voters. A shard of `initial-members` keeps them until it gets other members.
     pub fn chooses_voters(&self) -> bool {
+        let Some(shard) = self.single_shard() else { return false };
         let has_changed = || {
             let (settings, status) = (self.config.current(), self.home().status());
             let is_listed = |member: &Member| {
                 let mut listed = settings.initial_members.iter();
                 listed.any(|listed| hostport::join_bare(&listed.host, listed.port) == member.client_address)
             };
-            let voter_set = self.single_shard.voter_set.lock();
+            let voter_set = shard.voter_set.lock();
             !voter_set.applicants.is_empty()
                 || !voter_set.leaving.is_empty()
                 || !status.voters.values().chain(status.learners.values()).all(is_listed)
         };
-        self.is_peered() || self.cluster.is_none() && self.process.member_index.is_some() && has_changed()
+        self.is_peered() || self.process.member_index.is_some() && has_changed()
     }
 
     /// On the leader: has a server removed from the shard. Returns whether it is gone.
     pub fn remove_server(&self, node: raft::NodeId) -> bool {
         let status = self.home().status();
         let is_member = status.voters.values().chain(status.learners.values()).any(|member| member.node == node);
-        if is_member && status.leads() {
-            self.single_shard.voter_set.lock().leaving.insert(node);
+        if is_member
+            && status.leads()
+            && let Some(shard) = self.single_shard()
+        {
+            shard.voter_set.lock().leaving.insert(node);
         }
         !is_member && status.is_membership_committed
     }

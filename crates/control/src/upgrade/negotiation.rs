@@ -33,7 +33,7 @@ const ASKED_IN_TURN: usize = 8;
 
 /// This node's answer to a request for its formats.
 pub(crate) fn local_formats(node: &ControlPlane) -> NodeFormats {
-    node.formats.answer(node.config.current().hold_formats)
+    node.network.formats.answer(node.config.current().hold_formats)
 }
 
 impl ControlPlane {
@@ -66,13 +66,13 @@ pub(crate) async fn ask_silent(node: &ControlPlane) {
     loop {
         let mut silent = node.other_nodes();
         // A replicated server that has just opened its group does not know the members yet.
-        let expects_members = node.cluster.is_none() && node.has_peers() && node.home().status().voters.is_empty();
-        silent.retain(|other| !node.formats.has_answered(other.node));
+        let expects_members = node.cluster().is_none() && node.has_peers() && node.home().status().voters.is_empty();
+        silent.retain(|other| !node.network.formats.has_answered(other.node));
         if silent.is_empty() && !expects_members {
             return;
         }
         ask_and_record(node, &silent).await;
-        if silent.iter().any(|other| node.formats.has_answered(other.node)) {
+        if silent.iter().any(|other| node.network.formats.has_answered(other.node)) {
             node.replicas().iter().for_each(|replica| _ = agree(node, replica));
         }
         tokio::time::sleep(ASK_SILENT_EVERY).await;
@@ -82,7 +82,7 @@ pub(crate) async fn ask_silent(node: &ControlPlane) {
 /// The nodes that a round asks: those to which this node may send entries, those that are amid an upgrade, and a few others.
 fn nodes_of_round(node: &ControlPlane, round: usize) -> Vec<PeerAddress> {
     let mut others = node.other_nodes();
-    if others.len() <= ASKED_IN_TURN || node.cluster.as_ref().and_then(Cluster::meta).is_none_or(|meta| meta.leads()) {
+    if others.len() <= ASKED_IN_TURN || node.cluster().and_then(Cluster::meta).is_none_or(|meta| meta.leads()) {
         return others;
     }
     // Each node begins after its own id, which spreads the requests over all nodes.
@@ -90,7 +90,8 @@ fn nodes_of_round(node: &ControlPlane, round: usize) -> Vec<PeerAddress> {
     others.rotate_left(first);
     let members: BTreeSet<NodeId> =
         node.replicas().iter().flat_map(|replica| other_members(node, &replica.status())).collect();
-    let is_needed = |other: &PeerAddress| members.contains(&other.node) || !node.formats.is_level_with(other.node);
+    let is_needed =
+        |other: &PeerAddress| members.contains(&other.node) || !node.network.formats.is_level_with(other.node);
     let rest = others.split_off(ASKED_IN_TURN);
     others.extend(rest.into_iter().filter(is_needed));
     others
@@ -98,7 +99,7 @@ fn nodes_of_round(node: &ControlPlane, round: usize) -> Vec<PeerAddress> {
 
 /// Whether this node knows which other nodes there are.
 fn knows_nodes(node: &ControlPlane) -> bool {
-    node.cluster.as_ref().is_none_or(|cluster| cluster.topology().is_some())
+    node.cluster().is_none_or(|cluster| cluster.topology().is_some())
 }
 
 /// Whether this node will not go back to 0.2: all nodes run a later version, and none has `hold-formats yes`.
@@ -113,12 +114,12 @@ fn is_past_0_3(node: &ControlPlane) -> Option<bool> {
     }
     let others = node.other_nodes().into_iter().map(|other| other.node);
     let counted: Vec<NodeId> = others.filter(|other| !is_failed_and_being_removed(node, *other)).collect();
-    node.formats.is_past_0_3(&counted, node.config.current().hold_formats)
+    node.network.formats.is_past_0_3(&counted, node.config.current().hold_formats)
 }
 
 /// The newest formats that a group may begin to write, given its members on `others`.
 pub(crate) fn writable(node: &ControlPlane, others: impl Iterator<Item = NodeId>) -> Formats {
-    let common = node.formats.common(others, node.config.current().hold_formats.is_first());
+    let common = node.network.formats.common(others, node.config.current().hold_formats.is_first());
     if is_past_0_3(node) == Some(true) { common } else { common.common(Formats::V0_3) }
 }
 
@@ -130,7 +131,7 @@ fn release_that_reads(format: u8, read: impl Fn(Formats) -> u8) -> &'static str 
 /// Records another node's answer about its formats. Without an answer, the node's last answer still applies.
 fn record(node: &ControlPlane, other: NodeId, answer: Option<Answer>) {
     if let Some(said) = formats_in(answer) {
-        node.formats.heard(other, said);
+        node.network.formats.heard(other, said);
     }
 }
 
@@ -177,7 +178,7 @@ fn check_format(node: &ControlPlane, meta: &Meta, format: u8, ignored: Option<No
     }
     let members = topology.meta().iter().map(|replica| NodeId(replica.node.0));
     let others: Vec<NodeId> = members.filter(|other| *other != node.id() && Some(*other) != ignored).collect();
-    node.formats.check_topology(&others, node.config.current().hold_formats.is_first(), format)
+    node.network.formats.check_topology(&others, node.config.current().hold_formats.is_first(), format)
 }
 
 /// Checks whether the metadata group may write these changes. If they remove or replace a failed node, that node need
@@ -185,7 +186,7 @@ fn check_format(node: &ControlPlane, meta: &Meta, format: u8, ignored: Option<No
 pub(crate) fn check_changes(node: &ControlPlane, meta: &Meta, commands: &[Vec<Change>]) -> Result<(), Refusal> {
     // A recovery cannot wait for the lost nodes. The admin API has checked the nodes that answer.
     if commands.iter().flatten().any(|change| matches!(change, Change::Recover { .. })) {
-        return node.formats.check_topology(
+        return node.network.formats.check_topology(
             &[],
             node.config.current().hold_formats.is_first(),
             topology::batch_format(commands),
@@ -245,14 +246,14 @@ pub(crate) fn agree(node: &ControlPlane, replica: &Replica) -> bool {
 /// Whether `other` has failed and is being removed or replaced. Such a node stays a member of its home shard until the
 /// shard's slots have migrated, so its formats must not block the migration.
 fn is_failed_and_being_removed(node: &ControlPlane, other: NodeId) -> bool {
-    let known = node.cluster.as_ref().and_then(Cluster::topology);
+    let known = node.cluster().and_then(Cluster::topology);
     known.is_some_and(|known| known.is_being_removed(topology::NodeId(other.0))) && node.has_failed(other)
 }
 
 /// On the leader of the metadata group: stops sending to the members that cannot read the format of the current
 /// topology.
 fn agree_on_topology(node: &ControlPlane) {
-    let Some(meta) = node.cluster.as_ref().and_then(Cluster::meta) else { return };
+    let Some(meta) = node.cluster().and_then(Cluster::meta) else { return };
     let Some(topology) = meta.topology() else { return };
     let others = to_check(node, meta.identity.group, other_members(node, &meta.status()), meta.leads());
     cut_off(node, meta.identity.group, others, topology.format(), |reads| reads.topology);
@@ -261,7 +262,7 @@ fn agree_on_topology(node: &ControlPlane) {
 /// The members that may have to be cut off. A former leader still checks those that it has cut off, because they would
 /// otherwise never get its requests for votes.
 fn to_check(node: &ControlPlane, group: GroupId, mut others: BTreeSet<NodeId>, leads: bool) -> BTreeSet<NodeId> {
-    others.retain(|other| leads || node.formats.cut_off.contains(group, *other));
+    others.retain(|other| leads || node.network.formats.cut_off.contains(group, *other));
     others
 }
 
@@ -273,9 +274,9 @@ fn other_members(node: &ControlPlane, status: &Status) -> BTreeSet<NodeId> {
 /// Stops sending to the members that cannot read the format that the group writes. Logs those that have
 /// answered.
 fn cut_off(node: &ControlPlane, group: GroupId, others: BTreeSet<NodeId>, written: u8, read: impl Fn(Formats) -> u8) {
-    let too_old = others.into_iter().filter(|other| read(node.formats.reads(*other)) < written).collect();
+    let too_old = others.into_iter().filter(|other| read(node.network.formats.reads(*other)) < written).collect();
     let release = release_that_reads(written, read);
-    for other in node.formats.set_cut_off(group, &too_old) {
+    for other in node.network.formats.set_cut_off(group, &too_old) {
         tracing::warn!(
             %group, node = node.name_of(other),
             "a member runs an older version, which cannot read what the group writes (entries of format {written}): it gets nothing \

@@ -44,14 +44,14 @@ impl ControlPlane {
     /// # Errors
     /// If a node or a shard did not take the command. The error names it.
     pub async fn configure_all(&self, command: ConfigCommand, pairs: Vec<(String, String)>) -> Result<(), NotDone> {
-        let cluster = match &self.upstream {
+        let cluster = match self.upstream() {
             Some(upstream) => upstream.cluster().ok_or_else(|| "it is connecting".to_owned()),
             None => check_cluster(self, None).map_err(|why| why.to_string()),
         };
         let cluster = cluster.map_err(|why| format!("this node cannot reach the others: {why}. {UNCHANGED}"))?;
         let values = pairs.into_iter().map(|(name, value)| SharedValue { name, value, version: 0 }).collect();
         let call = Call { cluster, step: Step::Coordinate, command, values };
-        if self.upstream.is_some() { hand_to_member(self, &call).await } else { coordinate(self, call).await }
+        if self.upstream().is_some() { hand_to_member(self, &call).await } else { coordinate(self, call).await }
     }
 }
 
@@ -162,14 +162,14 @@ fn read(name: &str, call: &Call, answer: Option<Answer>) -> Result<Done, Incompl
 
 /// The shards that have slots.
 fn shards(node: &ControlPlane, cluster: GroupId) -> Vec<GroupId> {
-    let Some(topology) = node.cluster.as_ref().map(|cluster| cluster.topology()) else { return vec![cluster] };
+    let Some(topology) = node.cluster().map(|cluster| cluster.topology()) else { return vec![cluster] };
     let shards = topology.iter().flat_map(|topology| topology.shards());
     shards.filter(|(_, shard)| !shard.is_vacant()).map(|(id, _)| GroupId(id.0)).collect()
 }
 
 /// On a proxy-only node: has a member coordinate the command.
 async fn hand_to_member(node: &ControlPlane, call: &Call) -> Result<(), NotDone> {
-    let table = node.upstream.as_ref().and_then(|upstream| upstream.table());
+    let table = node.upstream().and_then(|upstream| upstream.table());
     let mut members = table.as_ref().map(|table| table.members.clone()).unwrap_or_default();
     // Ask the leaders first, because they were in contact with a majority.
     members.sort_by_key(|member| !table.as_ref().is_some_and(|table| table.is_leader(member.node)));

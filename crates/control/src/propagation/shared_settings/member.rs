@@ -53,7 +53,7 @@ impl ControlPlane {
     /// The other members, without those that only vote.
     pub(super) fn other_serving_members(&self) -> Vec<PeerAddress> {
         let mut others = self.other_nodes();
-        if self.cluster.is_none() {
+        if self.cluster().is_none() {
             let status = self.home().status();
             let members = || status.voters.values().chain(status.learners.values());
             others.retain(|other| members().any(|member| member.node == other.node && !member.is_vote_only));
@@ -129,7 +129,7 @@ fn adopt(node: &ControlPlane, call: &Call) -> Vec<SharedValue> {
 fn catch_up(node: &ControlPlane, call: &Call) {
     let adopted = adopt(node, call);
     // In a cluster, the node may have brought a new shard, or have proposed the settings of its file as a new leader.
-    if node.cluster.is_some() {
+    if node.cluster().is_some() {
         propose(node, &of_shard(&adopted));
     }
 }
@@ -158,7 +158,7 @@ async fn set(node: &ControlPlane, call: &Call) -> Result<Vec<GroupId>, NotDone> 
         }
     }
     let access = stamp(node).access;
-    match wait_until(Instant::now() + APPLIED_WITHIN, || node.downstream.have_all_seen(access)).await {
+    match wait_until(Instant::now() + APPLIED_WITHIN, || node.network.downstream.have_all_seen(access)).await {
         true => Ok(shards),
         false => Err("one of its proxy-only nodes has not confirmed the change".into()),
     }
