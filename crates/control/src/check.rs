@@ -27,39 +27,37 @@ const FILE_PAUSE: Duration = Duration::from_millis(5);
 const INDEX_TRIAL_BYTES: u64 = 128 << 20;
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
-impl ControlPlane {
-    /// On the leader: reports on a check that began after this log index. Begins one if there is none, and returns
-    /// `None` then.
-    ///
-    /// # Errors
-    /// If the group cannot write the entries of a check.
-    pub fn request_check(&self, replica: &Replica, after: u64) -> Result<Option<CheckReport>, &'static str> {
-        let group = replica.group().filter(|_| replica.shard.formats.allows(CHECK_FORMAT));
-        let group =
-            group.ok_or("a node of it runs a version without checks, has hold-formats set, or was never reached")?;
-        let report = self.checks.with(group.id(), |led| {
-            let report = Some(led.report.clone()).filter(|report| report.id > after);
-            if report.is_none() {
-                led.requested_after = led.requested_after.max(Some(after));
-            }
-            report
-        });
-        self.checks.requested.notify_waiters();
-        Ok(report)
-    }
+/// On the leader: reports on a check that began after this log index. Begins one if there is none, and returns
+/// `None` then.
+///
+/// # Errors
+/// If the group cannot write the entries of a check.
+pub fn request_check(node: &ControlPlane, replica: &Replica, after: u64) -> Result<Option<CheckReport>, &'static str> {
+    let group = replica.group().filter(|_| replica.shard.formats.allows(CHECK_FORMAT));
+    let group =
+        group.ok_or("a node of it runs a version without checks, has hold-formats set, or was never reached")?;
+    let report = node.checks.with(group.id(), |led| {
+        let report = Some(led.report.clone()).filter(|report| report.id > after);
+        if report.is_none() {
+            led.requested_after = led.requested_after.max(Some(after));
+        }
+        report
+    });
+    node.checks.requested.notify_waiters();
+    Ok(report)
+}
 
-    /// Why the last check has not opened a copy of sled's file, if it has not.
-    pub fn skipped_trial(&self) -> Option<String> {
-        self.checks.skipped_trial.lock().clone()
-    }
+/// Why the last check has not opened a copy of sled's file, if it has not.
+pub fn skipped_trial(node: &ControlPlane) -> Option<String> {
+    node.checks.skipped_trial.lock().clone()
+}
 
-    /// Answers a leader's question about a check.
-    pub(crate) fn answer_check(&self, group: GroupId, id: u64, query: &CheckQuery) -> Answer {
-        let replica = self.replica_of(group).filter(|replica| replica.group().is_some_and(|open| open.id() == group));
-        replica.map_or(Answer::NotNow, |replica| {
-            Answer::Check(replica.shard.checks.answer(id, query, replica.shard.applied.index()))
-        })
-    }
+/// Answers a leader's question about a check.
+pub(crate) fn answer_check(node: &ControlPlane, group: GroupId, id: u64, query: &CheckQuery) -> Answer {
+    let replica = node.replica_of(group).filter(|replica| replica.group().is_some_and(|open| open.id() == group));
+    replica.map_or(Answer::NotNow, |replica| {
+        Answer::Check(replica.shard.checks.answer(id, query, replica.shard.applied.index()))
+    })
 }
 
 /// Takes part in the checks of a shard, and leads them while the replica leads. Ends when the group stops.

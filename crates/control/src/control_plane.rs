@@ -2,7 +2,8 @@
 //! quarantine.
 //!
 //! Each field's type is defined in the folder of its topic, and does not depend on this module. The tasks and
-//! operations of a topic do depend on this module, and some of them add methods to [`ControlPlane`].
+//! operations of a topic are functions in that folder. The methods of [`ControlPlane`] only answer the questions that all
+//! topics ask.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -12,9 +13,9 @@ use std::time::Duration;
 use config::Config;
 use parking_lot::RwLock;
 use platform::{DynClock, DynLogStore, Random};
-use raft::{Clock, GroupConfig, GroupId, Member, NodeId, PeerAddress, PeerLink, Traffic, Transport};
+use raft::{Clock, GroupConfig, GroupId, Member, NodeId, PeerAddress, PeerLink, ReplicaId, Traffic, Transport};
 use shard::{Fence, Replica};
-use topology::{Endpoint, ShardId};
+use topology::{Endpoint, Mark, ShardId};
 
 use crate::check_report::LedChecks;
 use crate::clock::skew::ClockCheck;
@@ -24,7 +25,7 @@ use crate::identity::local_node::{LocalNode, ManifestStore};
 use crate::identity::local_process::LocalProcess;
 use crate::identity::manifest::Peering;
 use crate::identity::process_lease::ProcessLease;
-use crate::lifecycle::{Failure, Lifecycle};
+use crate::lifecycle::Failure;
 use crate::mode::Mode;
 use crate::peer::addresses::{PeerTransport, peer};
 use crate::peer::network::{Backend, Network};
@@ -36,6 +37,7 @@ use crate::pubsub::broadcast::{Broadcast, Subscribers};
 use crate::quarantine::acknowledged::Notes;
 use crate::quarantine::state::QuarantineState;
 use crate::replicas::resources::ReplicaResources;
+use crate::single_shard::conflict::Rival;
 use crate::single_shard::state::{OpenPort, SingleShard};
 use crate::upgrade::formats::{FormatAgreement, Formats};
 
@@ -178,6 +180,37 @@ impl ControlPlane {
     /// while it waits for a leader.
     pub fn quarantined(&self) -> Vec<Vec<String>> {
         self.quarantine.awaited_voters()
+    }
+
+    /// Whether this server uses peering: it finds its peers without `initial-members`.
+    pub fn is_peered(&self) -> bool {
+        self.local.manifest().peering.is_some()
+    }
+
+    /// Whether this node leads the group without serving its clients.
+    pub fn is_interim_leader(&self, group: GroupId) -> bool {
+        self.failover.is_interim_leader(group)
+    }
+
+    /// The server that has superseded this one, if any. A superseded server serves no data.
+    pub fn superseded_by(&self) -> Option<Rival> {
+        self.single_shard()?.conflicts.superseding()
+    }
+
+    /// Whether this node belongs to a cluster and has no contact with the leader of the metadata group, so its topology
+    /// may be stale. A proxy-only node is cut off while no member answers it.
+    pub fn is_cut_off(&self) -> bool {
+        if let Some(upstream) = self.upstream() {
+            return upstream.source_count() == 0;
+        }
+        self.cluster().is_some_and(|cluster| cluster.meta().is_none_or(|meta| meta.is_cut_off()))
+    }
+
+    /// Whether clients are shown this member of a shard's group. In a cluster, the shard must be the home of the
+    /// member's node.
+    pub fn is_visible(&self, group: GroupId, member: &Member) -> bool {
+        let Some(topology) = self.cluster().and_then(Cluster::topology) else { return !member.is_vote_only };
+        topology.node(topology::NodeId(member.node.0)).is_some_and(|node| node.home.0 == group.0)
     }
 
     /// The newest format versions that this node can read.
@@ -349,6 +382,29 @@ impl ControlPlane {
             Some(cluster) => cluster.replica(ShardId(group.0)),
             None => Some(self.home()),
         }
+    }
+
+    /// Builds this node's Raft member with the given replica id. `None` unless the node uses peering.
+    pub(crate) fn peering_member(&self, replica: ReplicaId) -> Option<Member> {
+        let peering = self.local.manifest().peering?;
+        let settings = self.config.current();
+        let host = if settings.cluster_announce_ip.is_empty() { &peering.host } else { &settings.cluster_announce_ip };
+        let peer_address = hostport::join(host, settings.on_demand_peer_port()?);
+        let client_address = match peering.is_vote_only {
+            true => peer_address.clone(),
+            false => {
+                let announced = &settings.replication;
+                let port = if announced.announce_port == 0 { settings.client_port() } else { announced.announce_port };
+                hostport::join(announced.announced_host().unwrap_or(host), port)
+            }
+        };
+        Some(Member { replica, node: self.id(), peer_address, client_address, is_vote_only: peering.is_vote_only })
+    }
+
+    /// Whether the leader of the metadata group has reported this node as failed.
+    pub(crate) fn has_failed(&self, node: NodeId) -> bool {
+        let Some(cluster) = self.cluster() else { return false };
+        cluster.overlay.lock().mark_of(topology::NodeId(node.0)) == Mark::Failed
     }
 
     /// Where this node is reached, according to its configuration.

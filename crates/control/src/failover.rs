@@ -5,3 +5,4 @@ pub(crate) mod profile_exchange;
 pub(crate) mod promotion;
 pub(crate) mod sentinels;
 pub(crate) mod state;
+pub(crate) mod successor;

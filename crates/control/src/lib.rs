@@ -63,34 +63,66 @@ mod sole_voter;
 mod start;
 mod upgrade;
 
+pub use check::{request_check, skipped_trial};
 pub use check_report::{CheckReport, Finding, Verdict};
 pub use cluster::{Cluster, Decision, Meet, Meta, Routes, TopologyObserver, Undecided};
 pub use control_plane::{ControlPlane, ControlPlaneOptions};
 pub use failover::profile::Profile;
-pub use failover::sentinels::Votes;
+pub use failover::promotion::prepare_promotion;
+pub use failover::sentinels::{Votes, can_acknowledge, count_votes, replace_leader, sentinel_ports, take_leadership};
+pub use failover::successor::choose_successor;
 pub use identity::duplicates::held_back_address;
 pub use identity::local_node::ManifestStore;
 pub use identity::manifest::Peering;
 pub use lifecycle::Failure;
+pub use migration::manual::{
+    announce_open_slots, close_in_topology, has_open_slots, is_migrating, open_slot, open_slot_sides, record_migrating,
+    unannounced_slots,
+};
+pub use migration::precheck::{check_migration, check_migrations};
+pub use migration::requests::{
+    close_open_slot, hand_off_slot, new_migration_id, until_arrived, until_routes_are_current,
+};
 pub use not_done::NotDone;
 pub use peer::network::{Backend, PendingAnswer};
+pub use peer::proxy::{inspect_node, send_admin_request, send_to_backend};
+pub use peer::queries::{ask_read_index, home_offsets, request_log_sync};
 pub use peer::service::Peers;
-pub use probe::{ClusterProbe, KnownLeader, ReplicaProbe};
+pub use probe::{ClusterProbe, KnownLeader, ReplicaProbe, cluster_probe, knows_acknowledged, probe_fences};
+pub use propagation::feed::{keep_feed_alive, trusts_feed};
+pub use propagation::functions::{all_read_entries_of, change_functions, current_functions, functions_are_everywhere};
+pub use propagation::modules::{loaded_modules, modules_are_everywhere};
+pub use propagation::read_barrier::topology_read_barrier;
+pub use propagation::settings::{await_current_settings, has_settings, set_by_leader, share_setting_edits};
+pub use propagation::shared_settings::coordinator::configure_all;
+pub use propagation::shared_settings::member::{on_reset_stats, replace_shared_settings};
 pub use propagation::shared_settings::messages::ConfigCommand;
+pub use propagation::topology_changes::{change_topology, change_topology_by};
+pub use propagation::users::{
+    are_users_newest, nodes_with_outdated_users, replace_users, users_are_everywhere, users_version,
+};
+pub use proxy_only::answer::proxy_only_count;
 pub use proxy_only::table::RouteTable;
 pub use proxy_only::upstream::Upstream;
 pub use pubsub::broadcast::{Broadcast, PendingDelivery, Subscribers};
 pub use pubsub::interest::SubscriberInterest;
 pub use pubsub::outbox::Outboxes;
 pub use pubsub::packed::PackedMessages;
-pub use pubsub::requests::DECLINED;
+pub use pubsub::requests::{DECLINED, ask_subscribers, other_members};
 pub use quarantine::acknowledged::Notes;
 pub use reconciler::{forbids_meeting, request_leadership, reset};
-pub use recovery::requests::LocalCopy;
+pub use recovery::requests::{LocalCopy, compare_slots, is_forgotten, local_copies, recover_metadata};
+pub use replicas::leadership::{retire, until_successors_are_shown};
 pub use replicas::resources::{OpenCrashMarker, ReplicaResources};
 pub use shard_map::ShardMap;
 pub use single_shard::conflict::{Rival, RivalRole};
+pub use single_shard::join::{has_other_shard, invite_peers, leave_and_join, listen_to_peers, starts_on_copy};
+pub use single_shard::second_master::{
+    ignore_other_master, may_have_lost_directory, notify_second_master, recent_rival,
+};
 pub use single_shard::state::OpenPort;
+pub use single_shard::voter_set::{chooses_voters, remove_server, until_voters_are_odd};
 pub use sole_voter::{LocalReplica, LocalReplicas, StoredCluster};
 pub use start::run;
 pub use upgrade::formats::Formats;
+pub use upgrade::negotiation::agree_on_formats;

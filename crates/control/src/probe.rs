@@ -66,53 +66,51 @@ pub struct ClusterProbe {
     pub replicas: Vec<ReplicaProbe>,
 }
 
-impl ControlPlane {
-    /// The highest log id that the home shard's voter on node `by` has acknowledged, as far as this node knows.
-    pub fn knows_acknowledged(&self, by: NodeId) -> Option<LogId> {
-        let home = self.home();
-        let voter = home.status().voters.into_values().find(|voter| voter.node == by)?;
-        self.quarantine.acknowledged.upto(home.group()?.id(), voter.replica)
-    }
+/// The highest log id that the home shard's voter on node `by` has acknowledged, as far as this node knows.
+pub fn knows_acknowledged(node: &ControlPlane, by: NodeId) -> Option<LogId> {
+    let home = node.home();
+    let voter = home.status().voters.into_values().find(|voter| voter.node == by)?;
+    node.quarantine.acknowledged.upto(home.group()?.id(), voter.replica)
+}
 
-    /// Captures the node's cluster state. `None` outside of a cluster, and until the topology is known.
-    pub fn cluster_probe(&self) -> Option<ClusterProbe> {
-        let cluster = self.cluster()?;
-        let (meta, topology) = (cluster.meta()?, cluster.topology()?);
-        let routes = cluster.routes();
-        let known = |(&shard, _): (&ShardId, _)| {
-            let leader = routes.view()?.leader(shard)?;
-            Some(KnownLeader { group: GroupId(shard.0), term: leader.term, node: NodeId(leader.node.0) })
-        };
-        let now_ns = self.clock.monotonic_ns();
-        let replica = |(shard, replica): (ShardId, Arc<Replica>)| ReplicaProbe {
-            group: GroupId(shard.0),
-            status: replica.status(),
-            data: replica.probe(),
-            accepts: replica.leads() && replica.holds_lease(now_ns),
-            slots: replica.slots(),
-            demoted: topology.shard(shard).into_iter().flat_map(Shard::demoted).map(|node| NodeId(node.0)).collect(),
-        };
-        Some(ClusterProbe {
-            cluster: meta.identity.group,
-            replica: meta.identity.replica,
-            meta: meta.status(),
-            is_joining: topology.phase() != Phase::Active,
-            leaders: topology.shards().iter().filter_map(known).collect(),
-            home: topology.node(cluster.me()).map(|node| GroupId(node.home.0)),
-            homes: topology.nodes().iter().map(|(id, node)| (NodeId(id.0), GroupId(node.home.0))).collect(),
-            stopping: cluster.stopping(now_ns).into_iter().map(|node| NodeId(node.0)).collect(),
-            replicas: cluster.replicas().into_iter().map(replica).collect(),
-        })
-    }
+/// Captures the node's cluster state. `None` outside of a cluster, and until the topology is known.
+pub fn cluster_probe(control: &ControlPlane) -> Option<ClusterProbe> {
+    let cluster = control.cluster()?;
+    let (meta, topology) = (cluster.meta()?, cluster.topology()?);
+    let routes = cluster.routes();
+    let known = |(&shard, _): (&ShardId, _)| {
+        let leader = routes.view()?.leader(shard)?;
+        Some(KnownLeader { group: GroupId(shard.0), term: leader.term, node: NodeId(leader.node.0) })
+    };
+    let now_ns = control.clock.monotonic_ns();
+    let replica = |(shard, replica): (ShardId, Arc<Replica>)| ReplicaProbe {
+        group: GroupId(shard.0),
+        status: replica.status(),
+        data: replica.probe(),
+        accepts: replica.leads() && replica.holds_lease(now_ns),
+        slots: replica.slots(),
+        demoted: topology.shard(shard).into_iter().flat_map(Shard::demoted).map(|node| NodeId(node.0)).collect(),
+    };
+    Some(ClusterProbe {
+        cluster: meta.identity.group,
+        replica: meta.identity.replica,
+        meta: meta.status(),
+        is_joining: topology.phase() != Phase::Active,
+        leaders: topology.shards().iter().filter_map(known).collect(),
+        home: topology.node(cluster.me()).map(|node| GroupId(node.home.0)),
+        homes: topology.nodes().iter().map(|(id, node)| (NodeId(id.0), GroupId(node.home.0))).collect(),
+        stopping: cluster.stopping(now_ns).into_iter().map(|node| NodeId(node.0)).collect(),
+        replicas: cluster.replicas().into_iter().map(replica).collect(),
+    })
+}
 
-    /// For each replica on this node: its group, the topology version of its fence, and whether the fence lets it serve
-    /// this slot.
-    pub fn fences(&self, slot: Slot) -> Vec<(GroupId, Option<u64>, bool)> {
-        let Some(cluster) = self.cluster() else { return Vec::new() };
-        let of = |(shard, replica): (ShardId, Arc<Replica>)| {
-            let data = replica.shard.data.blocking().read();
-            (GroupId(shard.0), data.fence.version(), data.fence.serves(slot))
-        };
-        cluster.replicas().into_iter().map(of).collect()
-    }
+/// For each replica on this node: its group, the topology version of its fence, and whether the fence lets it serve
+/// this slot.
+pub fn probe_fences(node: &ControlPlane, slot: Slot) -> Vec<(GroupId, Option<u64>, bool)> {
+    let Some(cluster) = node.cluster() else { return Vec::new() };
+    let of = |(shard, replica): (ShardId, Arc<Replica>)| {
+        let data = replica.shard.data.blocking().read();
+        (GroupId(shard.0), data.fence.version(), data.fence.serves(slot))
+    };
+    cluster.replicas().into_iter().map(of).collect()
 }

@@ -76,6 +76,7 @@ pub(crate) use start::run;
 use crate::cluster::Cluster;
 use crate::control_plane::ControlPlane;
 use crate::peer::addresses::PeerTransport;
+use crate::propagation::topology_changes::change_topology;
 
 /// How often the reconciler runs a check even if it was notified of no change.
 const POLL_EVERY: Duration = Duration::from_secs(1);
@@ -105,7 +106,7 @@ impl Reconciler {
 /// Reports completed steps by proposing them as topology changes. If a report is lost, the next check repeats it.
 async fn report_changes(node: &ControlPlane, changes: Vec<Change>) {
     for change in changes {
-        match node.change_topology(vec![change]).await {
+        match change_topology(node, vec![change]).await {
             Ok(Ok(_)) | Err(_) => (),
             Ok(Err(refusal)) => tracing::debug!(%refusal, "the topology refuses a reported change"),
         }

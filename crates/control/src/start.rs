@@ -18,11 +18,11 @@ use crate::propagation::{feed, shared_settings, users};
 use crate::proxy_only::{answer, follow};
 use crate::pubsub::streams;
 use crate::quarantine::witness;
-use crate::reconciler;
+use crate::replicas::leadership::observe_status;
 use crate::single_shard::state::SingleShard;
 use crate::single_shard::{bootstrap, join};
-use crate::sole_voter;
 use crate::upgrade::negotiation;
+use crate::{reconciler, sole_voter};
 
 /// Runs the node with this transport, until it stops.
 pub fn run(
@@ -109,7 +109,7 @@ async fn run_replica(
     loop {
         let now = status.borrow_and_update().clone();
         transport.addresses().follow_members(&now);
-        node.observe(&home, &now, true);
+        observe_status(node, &home, &now, true);
         shard.set_leader(now.leader.as_ref().map(|leader| leader.node));
         sole_voter::follow(node, &now)?;
         tokio::select! {

@@ -88,7 +88,8 @@ async fn ask<T: DeserializeOwned>(
     timeout: Duration,
 ) -> BTreeMap<String, CallResult<T>> {
     let answers =
-        node.control.send_admin_request(|id| is_selected(&id.to_string()), json(question).into(), timeout).await;
+        control::send_admin_request(&node.control, |id| is_selected(&id.to_string()), json(question).into(), timeout)
+            .await;
     answers.iter().map(|(id, answer)| (id.to_string(), decode(answer))).collect()
 }
 

@@ -11,7 +11,7 @@ use crate::service::Service;
 /// If the libraries of the topology cannot be loaded.
 pub(crate) fn current_functions(node: &Service, replica: &Replica) -> Result<Functions, ErrorLine> {
     let local = replica.shard.applied.functions();
-    match node.control.functions() {
+    match control::current_functions(&node.control) {
         Some(newest) if newest.version > local.version => {
             Functions::load(newest.version, newest.payload.to_vec().into(), &local).map(|newest| newest.after(&local))
         }

@@ -50,7 +50,7 @@ pub(crate) async fn commit(
         if next.payload.len() > FUNCTIONS_BYTES_MAX {
             return Err(TOO_LARGE.into());
         }
-        if next.format() > current.format() && !node.control.all_read_entries_of(next.format()).await {
+        if next.format() > current.format() && !control::all_read_entries_of(&node.control, next.format()).await {
             return Err(NEEDS_UPGRADE.into());
         }
         if propose(node, &next).await? {
@@ -63,7 +63,10 @@ pub(crate) async fn commit(
 /// Returns false if another change has won.
 async fn propose(node: &Service, next: &Functions) -> Result<bool, ErrorLine> {
     if node.control.cluster().is_some() {
-        return match node.control.change_functions(next.version, &next.payload).await.map_err(|_| UNCERTAIN)? {
+        return match control::change_functions(&node.control, next.version, &next.payload)
+            .await
+            .map_err(|_| UNCERTAIN)?
+        {
             Ok(_) => Ok(true),
             Err(Refusal::FunctionsChanged(_)) => Ok(false),
             Err(refusal) => Err(ErrorLine::err(refusal)),
@@ -73,7 +76,7 @@ async fn propose(node: &Service, next: &Functions) -> Result<bool, ErrorLine> {
     if !home.leads() {
         return Err(shard::READONLY.into());
     }
-    node.control.agree_on_formats(&home).await;
+    control::agree_on_formats(&node.control, &home).await;
     if !home.shard.formats.allows(Functions::format_of(&next.payload)) {
         return Err(NEEDS_UPGRADE.into());
     }
@@ -112,7 +115,7 @@ pub(crate) async fn load_configured(node: &Service, module: &Arc<Module>) -> Res
     match commit(node, unless_changed).await {
         Ok((_, functions)) => {
             log_loaded(module);
-            node.control.functions_are_everywhere(functions.version).await;
+            control::functions_are_everywhere(&node.control, functions.version).await;
             Ok(true)
         }
         Err(why) if why == TOO_LARGE.into() => Err(why),

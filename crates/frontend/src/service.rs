@@ -63,7 +63,7 @@ impl Service {
     /// that wait for `appendonly`. Also registers the callback for a CONFIG RESETSTAT that comes from another node.
     pub(crate) fn follow_settings(self: &Arc<Self>) {
         let weak = Arc::downgrade(self);
-        self.control.on_reset_stats(move || weak.upgrade().iter().for_each(|service| service.reset_stats()));
+        control::on_reset_stats(&self.control, move || weak.upgrade().iter().for_each(|service| service.reset_stats()));
         let weak = Arc::downgrade(self);
         self.config.watch(move |settings| {
             if let Some(service) = weak.upgrade() {

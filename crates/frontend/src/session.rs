@@ -116,7 +116,7 @@ impl Session {
         let version = node.config.users_version();
         let began_before_loaded = !node.control.is_loaded();
         let began_before_serving =
-            began_before_loaded || node.persistence.loading.is_on() || node.control.may_have_lost_directory();
+            began_before_loaded || node.persistence.loading.is_on() || control::may_have_lost_directory(&node.control);
         let login = Login::new(&node.config.users(), version, began_before_loaded);
         let seed = node.control.random.next_u64();
         let proxy = ProxyState::new(&node, &client);
@@ -126,12 +126,8 @@ impl Session {
         Self {
             replica: node.control.home(),
             context: CommandContext::new(
-                context::database_count(
-                    &node,
-                    Arc::clone(&node.config.current().renames),
-                    &client,
-                    proxy.is_proxy_client(),
-                ),
+                context::database_count(&node, &client, proxy.is_proxy_client()),
+                Arc::clone(&node.config.current().renames),
                 seed,
             ),
             proxy,

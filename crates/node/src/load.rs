@@ -83,7 +83,7 @@ impl Node {
 
     /// The loaded modules.
     pub fn modules(&self) -> ModuleTable {
-        self.control.modules()
+        control::loaded_modules(&self.control)
     }
 
     /// See [`frontend::Frontend::load_configured_module`].

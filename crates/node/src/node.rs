@@ -94,7 +94,7 @@ impl Node {
     /// Starts a node's threads. Returns at once; see [`Self::becomes_ready`].
     pub fn start(start: Start) -> io::Result<Self> {
         let Start { config, log_store, network, threads, memory, system, audit, .. } = start;
-        let setup = Setup::new(&config, threads.io_threads(), memory, audit, &clock);
+        let setup = Setup::new(&config, threads.io_threads(), memory, audit, &start.clock);
         let workers = Workers::start(&threads)?;
         let (run, run_id) = draw_run_id(&*start.random);
         let resources = ReplicaResources {
@@ -165,8 +165,8 @@ impl Node {
     /// Gives the node's shard the edits in the node's configuration. Returns true once the node's replica has applied
     /// them and has caught up.
     pub async fn share_setting_edits(&self) -> bool {
-        self.control.share_setting_edits().await.is_ok()
-            && self.control.await_current_settings(&self.control.home()).await
+        control::share_setting_edits(&self.control).await.is_ok()
+            && control::await_current_settings(&self.control, &self.control.home()).await
     }
 
     /// Whether clients have to log in before they may do anything.
@@ -281,10 +281,10 @@ impl Node {
             let replicas = self.control.replicas();
             // Give up the leadership BEFORE any command is refused, so that blocked clients are sent to the next
             // leader.
-            self.control.retire(&replicas).await;
+            control::retire(&self.control, &replicas).await;
             replicas.iter().for_each(|replica| replica.shard.close_with_node());
             let mut drain = std::pin::pin!(async {
-                self.control.until_successors_are_shown().await;
+                control::until_successors_are_shown(&self.control).await;
                 while !replicas.iter().all(|replica| replica.shard.is_idle()) {
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }
@@ -296,7 +296,7 @@ impl Node {
             let mut is_drained = tokio::time::timeout(RETIRE_AGAIN_AFTER, &mut drain).await.is_ok();
             while !is_drained {
                 is_drained = tokio::time::timeout(RETIRE_AGAIN_AFTER, &mut drain).await.is_ok();
-                self.control.retire(&replicas).await;
+                control::retire(&self.control, &replicas).await;
             }
         };
         if tokio::time::timeout(STOP_TIMEOUT, orderly).await.is_err() {
@@ -333,19 +333,19 @@ impl Node {
 
     /// The last log id that the home shard's voter on node `by` has acknowledged, as far as this node knows.
     pub fn knows_acknowledged(&self, by: NodeId) -> Option<LogId> {
-        self.control.knows_acknowledged(by)
+        control::knows_acknowledged(&self.control, by)
     }
 
     /// What this node knows of its cluster, and which replicas it holds; `None` without a cluster, or before it knows
     /// one.
     pub fn cluster_probe(&self) -> Option<ClusterProbe> {
-        self.control.cluster_probe()
+        control::cluster_probe(&self.control)
     }
 
     /// Reports each local replica's fence for `slot`: the replica's group, the topology version of its fence, and
     /// whether the fence includes the slot.
     pub fn fences(&self, slot: Slot) -> Vec<(GroupId, Option<u64>, bool)> {
-        self.control.fences(slot)
+        control::probe_fences(&self.control, slot)
     }
 }
 

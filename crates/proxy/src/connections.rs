@@ -76,7 +76,7 @@ impl BackendLinks {
     /// Ends the connection for a shard, if there is one.
     pub(crate) fn end(&mut self, shard: ShardId) {
         if let Some(BackendLink { node, number }) = self.used.get_mut(&shard).and_then(Option::take) {
-            drop(self.node.control.send_to_backend(node, Request::End { number }.encode(), END_WITHIN));
+            drop(control::send_to_backend(&self.node.control, node, Request::End { number }.encode(), END_WITHIN));
             if let Some(watch) = self.watch.as_mut().filter(|watch| watch.bound == Some(shard)) {
                 watch.is_lost = true;
             }

@@ -170,7 +170,7 @@ impl ShardCall<'_> {
     /// Sends the commands, and collects their replies. Updates `id` when the backend moves the deadline.
     async fn attempt(&self, mut id: Option<&mut RequestId>) -> Outcome {
         let (number, has_error_texts) = (self.run.number, self.dialect == Dialect::ErrorTexts);
-        let send = |request: Bytes, wait| self.node.control.send_to_backend(self.leader, request, wait);
+        let send = |request: Bytes, wait| control::send_to_backend(&self.node.control, self.leader, request, wait);
         let unblocking = unblock(self.ending.clone(), |is_error| {
             drop(send(Request::Unblock { number, is_error }.encode(), NETWORK_ALLOWANCE));
         });
@@ -246,7 +246,7 @@ impl ShardCall<'_> {
                 let within = self.usual_wait() + NETWORK_ALLOWANCE;
                 let answer = tokio::select! {
                     biased;
-                    answer = control.send_to_backend(leader, request.clone(), within) => answer.ok(),
+                    answer = control::send_to_backend(control, leader, request.clone(), within) => answer.ok(),
                     () = self.stop_waiting(leader, true, Some(Duration::ZERO)) => None,
                 };
                 match answer.and_then(Progress::parse) {

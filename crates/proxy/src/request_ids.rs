@@ -155,7 +155,7 @@ impl RequestIds {
                     for ids in ids.chunks(RELEASED_MAX) {
                         let request = Request::Release { shard, ids: ids.to_vec() }.encode();
                         // The backend on this node works only while its answer is awaited.
-                        drop(self.control.send_to_backend(leader, request, IDLE_AFTER).await);
+                        drop(control::send_to_backend(&self.control, leader, request, IDLE_AFTER).await);
                     }
                 }
             }

@@ -9,6 +9,7 @@ use shard::{
 };
 use tokio::time::{Instant, sleep};
 
+use crate::check::answer_check;
 use crate::check_report::{CheckReport, Finding, Verdict};
 use crate::control_plane::ControlPlane;
 use crate::peer::messages::{Answer, Request};
@@ -163,7 +164,7 @@ impl Comparison<'_> {
 
     async fn ask(&self, member: &Member, query: &CheckQuery) -> Option<CheckReply> {
         let answer = if member.replica == self.group.me().replica {
-            self.node.answer_check(self.group.id(), self.id, query)
+            answer_check(self.node, self.group.id(), self.id, query)
         } else {
             let request =
                 Request::Check { group: self.group.id(), id: self.id, version: DIGEST_VERSION, query: query.clone() };

@@ -12,6 +12,7 @@ use raft::{Clock, Member, NodeId, PeerAddress, ReplicaId, Status};
 
 use crate::control_plane::ControlPlane;
 use crate::failover::profile::{DEFAULT_PRIORITY, Profile};
+use crate::failover::promotion::forget_ended_promotions;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask_each;
@@ -35,7 +36,7 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
         let profile = |answer| if let Answer::Profile(profile) = answer { profile } else { Profile::default() };
         let round = asked.iter().zip(answers).map(|(other, answer)| (other.node, answer.map(profile)));
         node.failover.profiles.record(round.collect(), &node.clock);
-        node.forget_ended_promotions();
+        forget_ended_promotions(&node);
         let is_unclear = |leader: &Member| node.cluster().is_none() && !node.may_serve_in(leader, before.term);
         let is_urgent = is_memory_tight || before.leader.as_ref().is_some_and(is_unclear);
         let pause = if is_urgent { ASK_LEADER_EVERY } else { ASK_EVERY };

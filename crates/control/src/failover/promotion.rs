@@ -13,7 +13,6 @@
 //! - all other voters that could serve have priority 0 as well, and none is missing. Then nothing has failed, and waiting
 //!   would never end.
 
-use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +23,8 @@ use topology::{ShardId, Standing};
 use crate::cluster::Cluster;
 use crate::control_plane::ControlPlane;
 use crate::failover::profile::DEFAULT_PRIORITY;
-use crate::failover::state::{HEARD_WITHIN_MS, Leadership};
+use crate::failover::state::Leadership;
+use crate::failover::successor::{choose_successor, priority_in};
 use crate::not_done::NotDone;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask;
@@ -35,148 +35,103 @@ pub(crate) const PROMOTION_FORMAT: u8 = 3;
 /// How often an interim leader checks whether it may serve, or can transfer its leadership.
 pub(crate) const CHECK_EVERY: Duration = Duration::from_millis(100);
 
-impl ControlPlane {
-    /// Decides whether this node serves clients, given the new `status` of a replica's group. Returns true if the node
-    /// is an interim leader, which does not serve them.
-    pub(crate) fn decide_on_serving(&self, replica: &Replica, status: &Status) -> bool {
-        let Some(group) = replica.group().map(Group::id) else { return false };
-        if !status.leads() {
-            let is_replaced = status.leader.as_ref().is_some_and(|leader| leader.node != self.id());
-            if is_replaced || self.is_interim_leader(group) {
-                self.failover.promotions.step_down(group);
-            }
-            return false;
+/// Decides whether this node serves clients, given the new `status` of a replica's group. Returns true if the node
+/// is an interim leader, which does not serve them.
+pub(crate) fn decide_on_serving(node: &ControlPlane, replica: &Replica, status: &Status) -> bool {
+    let Some(group) = replica.group().map(Group::id) else { return false };
+    if !status.leads() {
+        let is_replaced = status.leader.as_ref().is_some_and(|leader| leader.node != node.id());
+        if is_replaced || node.is_interim_leader(group) {
+            node.failover.promotions.step_down(group);
         }
-        // A new leader may learn that it is fenced only when it applies the entries before its term.
-        let is_fenced = replica.shard.checks.is_fenced() && status.voters.len() > 1;
-        if self.failover.promotions.leadership(group) == Some(Leadership::Serving) && (!is_fenced || replica.leads()) {
-            return false;
+        return false;
+    }
+    // A new leader may learn that it is fenced only when it applies the entries before its term.
+    let is_fenced = replica.shard.checks.is_fenced() && status.voters.len() > 1;
+    if node.failover.promotions.leadership(group) == Some(Leadership::Serving) && (!is_fenced || replica.leads()) {
+        return false;
+    }
+    let is_promotable =
+        !is_fenced && (priority_in(node, group, node.id()) > 0 || has_no_alternative(node, group, replica, status));
+    node.failover.promotions.lead(group, is_promotable, &node.clock) == Leadership::Interim
+}
+
+/// Whether `node` may serve clients as the leader of a shard, as far as this node knows.
+pub(crate) fn is_promotable(control: &ControlPlane, group: GroupId, node: NodeId) -> bool {
+    priority_in(control, group, node) > 0
+        || node == control.id() && control.failover.promotions.leadership(group) == Some(Leadership::Serving)
+}
+
+/// On the leader: whether no other voter can ever serve, although no server of the shard is missing.
+fn has_no_alternative(control: &ControlPlane, group: GroupId, replica: &Replica, status: &Status) -> bool {
+    let mut servers = status.voters.values().filter(|voter| voter.node != control.id() && !voter.is_vote_only);
+    let members = || status.voters.values().chain(status.learners.values());
+    let answers = |node: topology::NodeId| members().any(|one| one.node.0 == node.0 && replica.hears(one.replica));
+    let topology = control.cluster().and_then(Cluster::topology);
+    status.voters.len() == 1
+        || servers.all(|voter| priority_in(control, group, voter.node) == 0 && replica.hears(voter.replica))
+            && topology.is_none_or(|topology| topology.homes(ShardId(group.0)).all(answers))
+}
+
+/// Records that an operator wants this node to lead the group, whatever its priority.
+pub(crate) fn request_promotion(node: &ControlPlane, group: GroupId) {
+    node.failover.promotions.request(group, node.clock.monotonic_ns());
+}
+
+/// Drops the promotion state of the groups in which this node no longer has a replica.
+pub(crate) fn forget_ended_promotions(node: &ControlPlane) {
+    let held: Vec<GroupId> = node.replicas().iter().filter_map(|replica| replica.group().map(Group::id)).collect();
+    node.failover.promotions.retain(&held);
+}
+
+/// On the leader, outside of a cluster: prepares a leader transfer to the member `to`, and makes it a voter if
+/// necessary. `is_named` means that an operator has chosen the member, so it will serve regardless of its priority.
+///
+/// # Errors
+/// If the member does not answer, must not be promoted, or cannot become a voter now.
+pub async fn prepare_promotion(node: &ControlPlane, to: ReplicaId, is_named: bool) -> Result<(), NotDone> {
+    let home = node.home();
+    let (status, group) = (home.status(), home.group().ok_or(NotDone::NoMajority)?);
+    let (member, transport) = status.member(to).zip(node.transport()).ok_or(NotDone::NoSuccessor)?;
+    if node.network.formats.may_read_messages(member.node, PROMOTION_FORMAT) {
+        // The member's priority may have become 0 since the last poll.
+        let request = if is_named { Request::Promote(group.id()) } else { Request::Profile };
+        let answer = ask(transport, &member.address(), &request).await.ok_or(NotDone::NoSuccessor)?;
+        if matches!(answer, Answer::Profile(profile) if profile.priority == 0) {
+            return Err(NotDone::NoSuccessor);
         }
-        let is_promotable =
-            !is_fenced && (self.priority_in(group, self.id()) > 0 || self.has_no_alternative(group, replica, status));
-        self.failover.promotions.lead(group, is_promotable, &self.clock) == Leadership::Interim
     }
+    voter_set::grant_vote(node, &home, to).await
+}
 
-    /// Whether this node leads the group without serving its clients.
-    pub fn is_interim_leader(&self, group: GroupId) -> bool {
-        self.failover.promotions.leadership(group) == Some(Leadership::Interim)
+/// Before the node stops: transfers leadership to the voter with the best priority. Does nothing in a cluster, or
+/// if all voters have the default priority.
+pub(crate) async fn transfer_by_priority(node: &ControlPlane, replica: &Replica) {
+    let status = replica.status();
+    let is_set = status.voters.values().any(|voter| node.priority(voter.node) != DEFAULT_PRIORITY);
+    if !is_set || node.cluster().is_some() {
+        return;
     }
-
-    /// Whether `node` may serve clients as the leader of a shard, as far as this node knows.
-    pub(crate) fn is_promotable(&self, group: GroupId, node: NodeId) -> bool {
-        self.priority_in(group, node) > 0
-            || node == self.id() && self.failover.promotions.leadership(group) == Some(Leadership::Serving)
+    if let Some(to) = choose_successor(node, replica, |member| is_voting_candidate(node, replica, &status, member)) {
+        replica.transfer_leadership(|member| member.replica == to).await;
     }
+}
 
-    /// A node's priority in a shard. Priority 0 only stops replicas from being promoted, so it does not apply to the
-    /// leader that the topology lists.
-    fn priority_in(&self, group: GroupId, node: NodeId) -> u32 {
-        let is_recorded = || {
-            let topology = self.cluster().and_then(Cluster::topology);
-            let leader = topology.and_then(|topology| topology.shard(ShardId(group.0))?.leader);
-            leader.is_some_and(|leader| leader.node.0 == node.0)
+/// Whether a member votes, may serve clients, and is neither about to lose its vote nor stopping.
+fn is_voting_candidate(node: &ControlPlane, replica: &Replica, status: &Status, member: &Member) -> bool {
+    let Some(group) = replica.group().map(Group::id) else { return false };
+    let stays = |cluster: &Cluster| {
+        let keeps_vote = |topology: Arc<topology::Topology>| {
+            let mut replicas = topology.replicas(topology::Group::Shard(ShardId(group.0))).iter();
+            replicas.any(|known| known.id.0 == member.replica.0 && known.wanted == Standing::Voter)
         };
-        match self.priority(node) {
-            0 if is_recorded() => DEFAULT_PRIORITY,
-            priority => priority,
-        }
-    }
-
-    /// On the leader: whether no other voter can ever serve, although no server of the shard is missing.
-    fn has_no_alternative(&self, group: GroupId, replica: &Replica, status: &Status) -> bool {
-        let mut servers = status.voters.values().filter(|voter| voter.node != self.id() && !voter.is_vote_only);
-        let members = || status.voters.values().chain(status.learners.values());
-        let answers = |node: topology::NodeId| members().any(|one| one.node.0 == node.0 && replica.hears(one.replica));
-        let topology = self.cluster().and_then(Cluster::topology);
-        status.voters.len() == 1
-            || servers.all(|voter| self.priority_in(group, voter.node) == 0 && replica.hears(voter.replica))
-                && topology.is_none_or(|topology| topology.homes(ShardId(group.0)).all(answers))
-    }
-
-    /// Records that an operator wants this node to lead the group, whatever its priority.
-    pub(crate) fn request_promotion(&self, group: GroupId) {
-        self.failover.promotions.request(group, self.clock.monotonic_ns());
-    }
-
-    /// Drops the promotion state of the groups in which this node no longer has a replica.
-    pub(crate) fn forget_ended_promotions(&self) {
-        let held: Vec<GroupId> = self.replicas().iter().filter_map(|replica| replica.group().map(Group::id)).collect();
-        self.failover.promotions.retain(&held);
-    }
-
-    /// On the leader: picks the best successor among the other members that answer and satisfy `suits`.
-    pub fn successor(&self, replica: &Replica, suits: impl Fn(&Member) -> bool) -> Option<ReplicaId> {
-        let (group, status) = (replica.group()?, replica.status());
-        let heard_ms = group.heard_ms_ago();
-        let answers = |member: &Member| heard_ms.get(&member.replica).is_some_and(|ms| *ms <= HEARD_WITHIN_MS);
-        let others = status.matched.keys().filter_map(|id| status.member(*id));
-        let best = others.filter(|member| answers(member) && suits(member)).min_by_key(|member| {
-            let priority = self.priority_in(group.id(), member.node);
-            let is_behind = !status.caught_up.contains(&member.replica);
-            let is_hidden = !self.is_visible(group.id(), member);
-            let learns = !status.voters.contains_key(&member.replica);
-            (
-                is_behind,
-                priority == 0,
-                replica.is_reported_unfit(member.replica),
-                is_hidden,
-                priority,
-                learns,
-                Reverse(status.matched.get(&member.replica)),
-            )
-        });
-        best.map(|member| member.replica)
-    }
-
-    /// On the leader, outside of a cluster: prepares a leader transfer to the member `to`, and makes it a voter if
-    /// necessary. `is_named` means that an operator has chosen the member, so it will serve regardless of its priority.
-    ///
-    /// # Errors
-    /// If the member does not answer, must not be promoted, or cannot become a voter now.
-    pub async fn prepare_promotion(&self, to: ReplicaId, is_named: bool) -> Result<(), NotDone> {
-        let home = self.home();
-        let (status, group) = (home.status(), home.group().ok_or(NotDone::NoMajority)?);
-        let (member, transport) = status.member(to).zip(self.transport()).ok_or(NotDone::NoSuccessor)?;
-        if self.network.formats.may_read_messages(member.node, PROMOTION_FORMAT) {
-            // The member's priority may have become 0 since the last poll.
-            let request = if is_named { Request::Promote(group.id()) } else { Request::Profile };
-            let answer = ask(transport, &member.address(), &request).await.ok_or(NotDone::NoSuccessor)?;
-            if matches!(answer, Answer::Profile(profile) if profile.priority == 0) {
-                return Err(NotDone::NoSuccessor);
-            }
-        }
-        voter_set::grant_vote(self, &home, to).await
-    }
-
-    /// Before the node stops: transfers leadership to the voter with the best priority. Does nothing in a cluster, or
-    /// if all voters have the default priority.
-    pub(crate) async fn transfer_by_priority(&self, replica: &Replica) {
-        let status = replica.status();
-        let is_set = status.voters.values().any(|voter| self.priority(voter.node) != DEFAULT_PRIORITY);
-        if !is_set || self.cluster().is_some() {
-            return;
-        }
-        if let Some(to) = self.successor(replica, |member| self.is_voting_candidate(replica, &status, member)) {
-            replica.transfer_leadership(|member| member.replica == to).await;
-        }
-    }
-
-    /// Whether a member votes, may serve clients, and is neither about to lose its vote nor stopping.
-    fn is_voting_candidate(&self, replica: &Replica, status: &Status, member: &Member) -> bool {
-        let Some(group) = replica.group().map(Group::id) else { return false };
-        let stays = |cluster: &Cluster| {
-            let keeps_vote = |topology: Arc<topology::Topology>| {
-                let mut replicas = topology.replicas(topology::Group::Shard(ShardId(group.0))).iter();
-                replicas.any(|known| known.id.0 == member.replica.0 && known.wanted == Standing::Voter)
-            };
-            let stopping = cluster.stopping(self.clock.monotonic_ns());
-            !stopping.contains(&topology::NodeId(member.node.0)) && cluster.topology().is_some_and(keeps_vote)
-        };
-        status.voters.contains_key(&member.replica)
-            && !member.is_vote_only
-            && self.is_promotable(group, member.node)
-            && self.cluster().is_none_or(stays)
-    }
+        let stopping = cluster.stopping(node.clock.monotonic_ns());
+        !stopping.contains(&topology::NodeId(member.node.0)) && cluster.topology().is_some_and(keeps_vote)
+    };
+    status.voters.contains_key(&member.replica)
+        && !member.is_vote_only
+        && is_promotable(node, group, member.node)
+        && node.cluster().is_none_or(stays)
 }
 
 /// Transfers a group's leadership away whenever this node is its interim leader. Ends when the group stops.
@@ -191,7 +146,8 @@ pub(crate) async fn leave_interim(node: Arc<ControlPlane>, replica: Arc<Replica>
         let status = replica.status();
         if node.is_interim_leader(group.id())
             && !status.is_joint()
-            && let Some(to) = node.successor(&replica, |member| node.is_voting_candidate(&replica, &status, member))
+            && let Some(to) =
+                choose_successor(&node, &replica, |member| is_voting_candidate(&node, &replica, &status, member))
         {
             replica.transfer_leadership(|member| member.replica == to).await;
         }

@@ -10,6 +10,7 @@ use raft::{GroupId, NodeId, ReplicaId};
 use topology::{Mark, ShardId, Standing};
 
 use crate::control_plane::ControlPlane;
+use crate::failover::promotion::request_promotion;
 use crate::not_done::NotDone;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::announced::{SENTINEL, Sentinels};
@@ -68,134 +69,131 @@ impl Votes {
     }
 }
 
-impl ControlPlane {
-    /// The Sentinel addresses of other nodes.
-    pub fn sentinels(&self) -> Sentinels {
-        self.failover.sentinels.lock().clone()
-    }
+/// The Sentinel addresses of other nodes.
+pub fn sentinel_ports(node: &ControlPlane) -> Sentinels {
+    node.failover.sentinels.lock().clone()
+}
 
-    /// Counts the voters of a shard, and those that would remain if `leader` failed.
-    pub fn votes(&self, group: GroupId, leader: Option<NodeId>) -> Votes {
-        // For each voter: its node, whether it answers, and whether it serves clients.
-        let voters: Vec<(NodeId, bool, bool)> = match self.cluster() {
-            Some(cluster) => {
-                let topology = cluster.topology();
-                let replicas =
-                    topology.iter().flat_map(|known| known.replicas(topology::Group::Shard(ShardId(group.0))));
-                let nodes = replicas.filter(|replica| replica.is == Standing::Voter).map(|voter| NodeId(voter.node.0));
-                nodes.map(|node| (node, self.has_answered(node), true)).collect()
-            }
-            None => {
-                let voter = |voter: &raft::Member| (voter.node, self.answers(voter), !voter.is_vote_only);
-                self.home().status().voters.values().map(voter).collect()
-            }
-        };
-        let remaining = || voters.iter().filter(|(node, answers, _)| *answers && Some(*node) != leader);
-        let candidates = remaining().filter(|(node, _, serves)| *serves && self.priority(*node) > 0);
-        let unreached_counts = candidates.map(|(node, ..)| self.unreached_by(group, *node));
-        Votes::count(voters.len(), remaining().count(), unreached_counts)
-    }
-
-    /// On a shard's leader: how many of the other followers a voter does not reach. 0 elsewhere.
-    fn unreached_by(&self, group: GroupId, voter: NodeId) -> usize {
-        let report = self.replica_of(group).and_then(|replica| {
-            let member = replica.status().voters.into_values().find(|member| member.node == voter)?;
-            replica.report_of(member.replica)
-        });
-        report.map_or(0, |report| report.unreached_count.into())
-    }
-
-    fn has_answered(&self, node: NodeId) -> bool {
-        self.silent_ms(node).is_some_and(|ms| ms < SILENT_MS)
-    }
-
-    /// Outside of a cluster: whether a member is responsive. The leader judges by Raft heartbeats; other nodes judge by
-    /// their polls for the member's profile.
-    fn answers(&self, member: &raft::Member) -> bool {
-        let home = self.home();
-        if home.leads() { self.can_acknowledge(&home, member) } else { self.has_answered(member.node) }
-    }
-
-    /// On the leader: whether a voter answers and, if it is the vote of a Sentinel, has a disk that takes writes.
-    pub fn can_acknowledge(&self, replica: &shard::Replica, voter: &raft::Member) -> bool {
-        replica.hears(voter.replica) && (!voter.is_vote_only || !replica.is_reported_unfit(voter.replica))
-    }
-
-    /// Makes another replica the leader of a shard: the visible replica with the best priority.
-    ///
-    /// # Errors
-    /// The reason why the leader cannot be replaced now.
-    pub async fn replace_leader(self: &Arc<Self>, group: GroupId) -> Result<(), NotDone> {
-        let (leader, successor) = match self.cluster() {
-            Some(_) => self.leader_and_successor(ShardId(group.0)),
-            None => {
-                let status = self.home().status();
-                let is_fit = |member: &&raft::Member| {
-                    status.leader.as_ref().is_some_and(|leader| leader.replica != member.replica)
-                        && !member.is_vote_only
-                        && self.priority(member.node) > 0
-                        && self.answers(member)
-                };
-                let members = status.voters.values().chain(status.learners.values().filter(|_| self.is_peered()));
-                let best = members.filter(is_fit).min_by_key(|member| self.priority(member.node));
-                let successor = best.map(|member| member.replica);
-                status.leader.as_ref().map(raft::Member::address).zip(successor)
-            }
+/// Counts the voters of a shard, and those that would remain if `leader` failed.
+pub fn count_votes(control: &ControlPlane, group: GroupId, leader: Option<NodeId>) -> Votes {
+    // For each voter: its node, whether it answers, and whether it serves clients.
+    let voters: Vec<(NodeId, bool, bool)> = match control.cluster() {
+        Some(cluster) => {
+            let topology = cluster.topology();
+            let replicas = topology.iter().flat_map(|known| known.replicas(topology::Group::Shard(ShardId(group.0))));
+            let nodes = replicas.filter(|replica| replica.is == Standing::Voter).map(|voter| NodeId(voter.node.0));
+            nodes.map(|node| (node, has_answered(control, node), true)).collect()
         }
-        .ok_or(NotDone::NoSuccessor)?;
-        self.ask_for_transfer(group, leader, successor).await
-    }
-
-    /// Outside of a cluster: asks the leader to transfer leadership to this node.
-    ///
-    /// # Errors
-    /// The reason why this node cannot become the leader now.
-    pub async fn take_leadership(self: &Arc<Self>) -> Result<(), NotDone> {
-        let home = self.home();
-        let (group, leader) = home.group().zip(home.status().leader).ok_or("No master is known: ask again")?;
-        self.request_promotion(group.id());
-        if leader.node == self.id() {
-            // This node is an interim leader, or not ready yet.
-            return Ok(());
+        None => {
+            let voter = |voter: &raft::Member| (voter.node, node_answers(control, voter), !voter.is_vote_only);
+            control.home().status().voters.values().map(voter).collect()
         }
-        self.ask_for_transfer(group.id(), leader.address(), group.me().replica).await
-    }
+    };
+    let remaining = || voters.iter().filter(|(node, answers, _)| *answers && Some(*node) != leader);
+    let candidates = remaining().filter(|(node, _, serves)| *serves && control.priority(*node) > 0);
+    let unreached_counts = candidates.map(|(node, ..)| unreached_by(control, group, *node));
+    Votes::count(voters.len(), remaining().count(), unreached_counts)
+}
 
-    async fn ask_for_transfer(
-        self: &Arc<Self>,
-        group: GroupId,
-        leader: raft::PeerAddress,
-        successor: ReplicaId,
-    ) -> Result<(), NotDone> {
-        let answer = if leader.node == self.id() {
-            Some(reconciler::answer_transfer(Arc::clone(self), group, successor).await)
-        } else {
-            let transport = self.transport().ok_or(NotDone::NoSuccessor)?;
-            ask(transport, &leader, &Request::TransferLeader { group, to: successor }).await
-        };
-        match answer {
-            Some(Answer::Accepted(_)) => Ok(()),
-            Some(Answer::Refused(why)) => Err(why.into()),
-            _ => Err("The master did not hand over in time: it may still happen".into()),
+/// On a shard's leader: how many of the other followers a voter does not reach. 0 elsewhere.
+fn unreached_by(node: &ControlPlane, group: GroupId, voter: NodeId) -> usize {
+    let report = node.replica_of(group).and_then(|replica| {
+        let member = replica.status().voters.into_values().find(|member| member.node == voter)?;
+        replica.report_of(member.replica)
+    });
+    report.map_or(0, |report| report.unreached_count.into())
+}
+
+fn has_answered(control: &ControlPlane, node: NodeId) -> bool {
+    control.silent_ms(node).is_some_and(|ms| ms < SILENT_MS)
+}
+
+/// Outside of a cluster: whether a member is responsive. The leader judges by Raft heartbeats; other nodes judge by
+/// their polls for the member's profile.
+fn node_answers(node: &ControlPlane, member: &raft::Member) -> bool {
+    let home = node.home();
+    if home.leads() { can_acknowledge(&home, member) } else { has_answered(node, member.node) }
+}
+
+/// On the leader: whether a voter answers and, if it is the vote of a Sentinel, has a disk that takes writes.
+pub fn can_acknowledge(replica: &shard::Replica, voter: &raft::Member) -> bool {
+    replica.hears(voter.replica) && (!voter.is_vote_only || !replica.is_reported_unfit(voter.replica))
+}
+
+/// Makes another replica the leader of a shard: the visible replica with the best priority.
+///
+/// # Errors
+/// The reason why the leader cannot be replaced now.
+pub async fn replace_leader(node: &Arc<ControlPlane>, group: GroupId) -> Result<(), NotDone> {
+    let (leader, successor) = match node.cluster() {
+        Some(_) => leader_and_successor(node, ShardId(group.0)),
+        None => {
+            let status = node.home().status();
+            let is_fit = |member: &&raft::Member| {
+                status.leader.as_ref().is_some_and(|leader| leader.replica != member.replica)
+                    && !member.is_vote_only
+                    && node.priority(member.node) > 0
+                    && node_answers(node, member)
+            };
+            let members = status.voters.values().chain(status.learners.values().filter(|_| node.is_peered()));
+            let best = members.filter(is_fit).min_by_key(|member| node.priority(member.node));
+            let successor = best.map(|member| member.replica);
+            status.leader.as_ref().map(raft::Member::address).zip(successor)
         }
     }
+    .ok_or(NotDone::NoSuccessor)?;
+    ask_for_transfer(node, group, leader, successor).await
+}
 
-    fn leader_and_successor(&self, shard: ShardId) -> Option<(raft::PeerAddress, ReplicaId)> {
-        let cluster = self.cluster()?;
-        let (topology, routes) = (cluster.topology()?, cluster.routes());
-        let leader = routes.view()?.leader(shard)?.node;
-        let overlay = cluster.overlay.lock();
-        let is_fit = |replica: &&topology::Replica| {
-            !replica.hidden
-                && (replica.is, replica.wanted) == (Standing::Voter, Standing::Voter)
-                && replica.node != leader
-                && self.priority(NodeId(replica.node.0)) > 0
-                && overlay.mark_of(replica.node) == Mark::Live
-        };
-        let successor = topology.shard(shard)?.replicas.iter().find(is_fit)?;
-        let address = crate::peer::addresses::peer(leader, &topology.node(leader)?.endpoint);
-        Some((address, ReplicaId(successor.id.0)))
+/// Outside of a cluster: asks the leader to transfer leadership to this node.
+///
+/// # Errors
+/// The reason why this node cannot become the leader now.
+pub async fn take_leadership(node: &Arc<ControlPlane>) -> Result<(), NotDone> {
+    let home = node.home();
+    let (group, leader) = home.group().zip(home.status().leader).ok_or("No master is known: ask again")?;
+    request_promotion(node, group.id());
+    if leader.node == node.id() {
+        // This node is an interim leader, or not ready yet.
+        return Ok(());
     }
+    ask_for_transfer(node, group.id(), leader.address(), group.me().replica).await
+}
+
+async fn ask_for_transfer(
+    node: &Arc<ControlPlane>,
+    group: GroupId,
+    leader: raft::PeerAddress,
+    successor: ReplicaId,
+) -> Result<(), NotDone> {
+    let answer = if leader.node == node.id() {
+        Some(reconciler::answer_transfer(Arc::clone(node), group, successor).await)
+    } else {
+        let transport = node.transport().ok_or(NotDone::NoSuccessor)?;
+        ask(transport, &leader, &Request::TransferLeader { group, to: successor }).await
+    };
+    match answer {
+        Some(Answer::Accepted(_)) => Ok(()),
+        Some(Answer::Refused(why)) => Err(why.into()),
+        _ => Err("The master did not hand over in time: it may still happen".into()),
+    }
+}
+
+fn leader_and_successor(node: &ControlPlane, shard: ShardId) -> Option<(raft::PeerAddress, ReplicaId)> {
+    let cluster = node.cluster()?;
+    let (topology, routes) = (cluster.topology()?, cluster.routes());
+    let leader = routes.view()?.leader(shard)?.node;
+    let overlay = cluster.overlay.lock();
+    let is_fit = |replica: &&topology::Replica| {
+        !replica.hidden
+            && (replica.is, replica.wanted) == (Standing::Voter, Standing::Voter)
+            && replica.node != leader
+            && node.priority(NodeId(replica.node.0)) > 0
+            && overlay.mark_of(replica.node) == Mark::Live
+    };
+    let successor = topology.shard(shard)?.replicas.iter().find(is_fit)?;
+    let address = crate::peer::addresses::peer(leader, &topology.node(leader)?.endpoint);
+    Some((address, ReplicaId(successor.id.0)))
 }
 
 #[cfg(test)]

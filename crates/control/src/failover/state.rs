@@ -22,6 +22,12 @@ pub(crate) struct FailoverState {
     pub(super) sentinels: Mutex<Sentinels>,
 }
 
+impl FailoverState {
+    pub(crate) fn is_interim_leader(&self, group: GroupId) -> bool {
+        self.promotions.leadership(group) == Some(Leadership::Interim)
+    }
+}
+
 /// The last profile of each other node, with the monotonic time at which it arrived.
 #[derive(Default)]
 pub(super) struct Profiles {

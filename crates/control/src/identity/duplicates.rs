@@ -176,20 +176,18 @@ pub(crate) async fn is_taken(
 /// Warns if another node says that it is at this node's address.
 pub(crate) fn check_address_claim(node: &ControlPlane, who: raft::NodeId, claimed: &str) {
     if who != node.id() && claimed == node.local_address() {
-        node.warn_once(format!("node {who} announces the address of this node, {claimed}: {ADVICE}"));
+        warn_once(node, format!("node {who} announces the address of this node, {claimed}: {ADVICE}"));
     }
 }
 
-impl ControlPlane {
-    /// Logs a warning about other nodes, unless the same warning was logged recently.
-    pub(crate) fn warn_once(&self, warning: String) {
-        let (Some(cluster), now_ns) = (self.cluster(), self.clock.monotonic_ns()) else { return };
-        let mut warned = cluster.warned.lock();
-        warned.retain(|_, logged_ns| now_ns.saturating_sub(*logged_ns) < WARN_AGAIN_AFTER_NS);
-        if !warned.contains_key(&warning) && warned.len() < WARNINGS_MAX {
-            tracing::warn!("{warning}");
-            warned.insert(warning, now_ns);
-        }
+/// Logs a warning about other nodes, unless the same warning was logged recently.
+pub(crate) fn warn_once(node: &ControlPlane, warning: String) {
+    let (Some(cluster), now_ns) = (node.cluster(), node.clock.monotonic_ns()) else { return };
+    let mut warned = cluster.warned.lock();
+    warned.retain(|_, logged_ns| now_ns.saturating_sub(*logged_ns) < WARN_AGAIN_AFTER_NS);
+    if !warned.contains_key(&warning) && warned.len() < WARNINGS_MAX {
+        tracing::warn!("{warning}");
+        warned.insert(warning, now_ns);
     }
 }
 

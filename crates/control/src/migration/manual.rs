@@ -12,6 +12,8 @@ use topology::{Change, MigrationPhase, MigrationResult, MigrationSide, NewMigrat
 use crate::Undecided;
 use crate::cluster::Cluster;
 use crate::control_plane::ControlPlane;
+use crate::migration::requests::{close_open_slot, manual_migration, until_routes_are_current};
+use crate::propagation::topology_changes::{change_topology, change_topology_by};
 
 /// A slot that stays open for this long is announced to the topology.
 const ANNOUNCE_AFTER: Duration = Duration::from_millis(200);
@@ -21,104 +23,94 @@ const CLOSED_WITHIN: Duration = Duration::from_secs(2);
 /// outcome.
 const SETTLED_WITHIN_MS: u64 = 10_000;
 
-impl ControlPlane {
-    /// Opens a slot for a manual migration, on this node only. Returns false if too many slots are open.
-    pub fn open_slot(&self, slot: Slot, source: MigrationSide, target: MigrationSide) -> bool {
-        let Some(cluster) = self.cluster() else { return false };
-        cluster.open_slots.insert(slot, self.manual(slot, source, target))
-    }
+/// Opens a slot for a manual migration, on this node only. Returns false if too many slots are open.
+pub fn open_slot(node: &ControlPlane, slot: Slot, source: MigrationSide, target: MigrationSide) -> bool {
+    let Some(cluster) = node.cluster() else { return false };
+    cluster.open_slots.insert(slot, manual_migration(node, slot, source, target))
+}
 
-    /// The source and the target of a slot that is open here and not yet announced to the topology.
-    pub fn open_slot_sides(&self, slot: Slot) -> Option<(MigrationSide, MigrationSide)> {
-        self.cluster()?.open_slots.ends(slot)
-    }
+/// The source and the target of a slot that is open here and not yet announced to the topology.
+pub fn open_slot_sides(node: &ControlPlane, slot: Slot) -> Option<(MigrationSide, MigrationSide)> {
+    node.cluster()?.open_slots.ends(slot)
+}
 
-    /// Records that this node has received SETSLOT MIGRATING for a slot.
-    pub fn record_migrating(&self, slot: Slot) {
-        if let Some(cluster) = self.cluster() {
-            cluster.open_slots.record_migrating(slot);
+/// Records that this node has received SETSLOT MIGRATING for a slot.
+pub fn record_migrating(node: &ControlPlane, slot: Slot) {
+    if let Some(cluster) = node.cluster() {
+        cluster.open_slots.record_migrating(slot);
+    }
+}
+
+/// Whether this node got SETSLOT MIGRATING for the slot and has not closed it since.
+pub fn is_migrating(node: &ControlPlane, slot: Slot) -> bool {
+    node.cluster().is_some_and(|cluster| cluster.open_slots.is_migrating(slot))
+}
+
+/// Whether any slot is open here that is not yet announced to the topology.
+pub fn has_open_slots(node: &ControlPlane) -> bool {
+    node.cluster().is_some_and(|cluster| !cluster.open_slots.is_empty())
+}
+
+/// The open slots that are not yet announced to the topology, each with its source and target.
+pub fn unannounced_slots(node: &ControlPlane) -> Vec<(Slot, MigrationSide, MigrationSide)> {
+    let all = node.cluster().into_iter().flat_map(|cluster| cluster.open_slots.all());
+    all.filter_map(|new| Some((new.slots.iter().next()?, new.source, new.target))).collect()
+}
+
+/// Runs SETSLOT STABLE for a slot that is open on this node. An announcement of the slot may be in flight, and
+/// would reopen the slot. So this first announces the slot to the topology, and then closes it there.
+///
+/// # Errors
+/// If the outcome is unknown. Then the slot may still be open.
+pub async fn close_in_topology(node: &ControlPlane, slot: Slot) -> Result<(), Undecided> {
+    let until = Instant::now() + CLOSED_WITHIN;
+    loop {
+        announce_open_slots(node).await;
+        if open_slot_sides(node, slot).is_none() {
+            break;
         }
-    }
-
-    /// Whether this node got SETSLOT MIGRATING for the slot and has not closed it since.
-    pub fn is_migrating(&self, slot: Slot) -> bool {
-        self.cluster().is_some_and(|cluster| cluster.open_slots.is_migrating(slot))
-    }
-
-    /// Whether any slot is open here that is not yet announced to the topology.
-    pub fn has_open_slots(&self) -> bool {
-        self.cluster().is_some_and(|cluster| !cluster.open_slots.is_empty())
-    }
-
-    /// The open slots that are not yet announced to the topology, each with its source and target.
-    pub fn unannounced_slots(&self) -> Vec<(Slot, MigrationSide, MigrationSide)> {
-        let all = self.cluster().into_iter().flat_map(|cluster| cluster.open_slots.all());
-        all.filter_map(|new| Some((new.slots.iter().next()?, new.source, new.target))).collect()
-    }
-
-    /// Runs SETSLOT STABLE for a slot that is open on this node. An announcement of the slot may be in flight, and
-    /// would reopen the slot. So this first announces the slot to the topology, and then closes it there.
-    ///
-    /// # Errors
-    /// If the outcome is unknown. Then the slot may still be open.
-    pub async fn close_in_topology(&self, slot: Slot) -> Result<(), Undecided> {
-        let until = Instant::now() + CLOSED_WITHIN;
-        loop {
-            self.announce_open_slots().await;
-            if self.open_slot_sides(slot).is_none() {
-                break;
-            }
-            if Instant::now() >= until {
-                return Err(Undecided);
-            }
-            tokio::time::sleep(ANNOUNCE_AFTER).await;
+        if Instant::now() >= until {
+            return Err(Undecided);
         }
-        self.close_open_slot(slot);
-        let topology = self.cluster().and_then(Cluster::topology);
-        let known = topology.as_ref().and_then(|topology| topology.migration_of(slot));
-        if let Some(known) = known.filter(|known| known.phase == MigrationPhase::Announced) {
-            let end = Change::EndMigration {
-                id: known.id,
-                ending: MigrationResult::Undone(String::new()),
-                at_ms: self.clock.wall_ms(),
-            };
-            // The topology never refuses to end a migration that is only announced.
-            let _decision = self.change_topology(vec![end]).await?;
-            self.until_routes_are_current().await;
-        }
-        Ok(())
+        tokio::time::sleep(ANNOUNCE_AFTER).await;
     }
-
-    /// Closes a slot that the topology does not know as open.
-    pub fn close_open_slot(&self, slot: Slot) {
-        if let Some(cluster) = self.cluster() {
-            cluster.open_slots.remove(slot);
-        }
-    }
-
-    /// Announces all locally open slots to the topology.
-    pub async fn announce_open_slots(&self) {
-        let Some(cluster) = self.cluster() else { return };
-        let waiting = cluster.open_slots.all();
-        if waiting.is_empty() {
-            return;
-        }
-        let commands: Vec<_> = waiting.iter().map(|new| vec![Change::BeginMigration(Box::new(new.clone()))]).collect();
-        let decided = tokio::select! {
-            biased;
-            // Cancel the attempt: if it continued, it could reopen a slot after SETSLOT STABLE has closed it.
-            () = until_closed_or_known(cluster, &waiting) => return,
-            decided = self.change_topology_by(&commands) => decided,
+    close_open_slot(node, slot);
+    let topology = node.cluster().and_then(Cluster::topology);
+    let known = topology.as_ref().and_then(|topology| topology.migration_of(slot));
+    if let Some(known) = known.filter(|known| known.phase == MigrationPhase::Announced) {
+        let end = Change::EndMigration {
+            id: known.id,
+            ending: MigrationResult::Undone(String::new()),
+            at_ms: node.clock.wall_ms(),
         };
-        // If the outcome is unknown, retry later. Announcing a slot twice has no further effect.
-        let Ok(decisions) = decided else { return };
-        let now_ms = self.clock.wall_ms();
-        for (migration, decision) in waiting.iter().zip(decisions) {
-            let waits =
-                matches!(decision, Err(Refusal::SlotMigrating(_))) && now_ms < migration.at_ms + SETTLED_WITHIN_MS;
-            if !waits {
-                cluster.open_slots.announced(migration.id);
-            }
+        // The topology never refuses to end a migration that is only announced.
+        let _decision = change_topology(node, vec![end]).await?;
+        until_routes_are_current(node).await;
+    }
+    Ok(())
+}
+
+/// Announces all locally open slots to the topology.
+pub async fn announce_open_slots(node: &ControlPlane) {
+    let Some(cluster) = node.cluster() else { return };
+    let waiting = cluster.open_slots.all();
+    if waiting.is_empty() {
+        return;
+    }
+    let commands: Vec<_> = waiting.iter().map(|new| vec![Change::BeginMigration(Box::new(new.clone()))]).collect();
+    let decided = tokio::select! {
+        biased;
+        // Cancel the attempt: if it continued, it could reopen a slot after SETSLOT STABLE has closed it.
+        () = until_closed_or_known(cluster, &waiting) => return,
+        decided = change_topology_by(node, &commands) => decided,
+    };
+    // If the outcome is unknown, retry later. Announcing a slot twice has no further effect.
+    let Ok(decisions) = decided else { return };
+    let now_ms = node.clock.wall_ms();
+    for (migration, decision) in waiting.iter().zip(decisions) {
+        let waits = matches!(decision, Err(Refusal::SlotMigrating(_))) && now_ms < migration.at_ms + SETTLED_WITHIN_MS;
+        if !waits {
+            cluster.open_slots.announced(migration.id);
         }
     }
 }
@@ -150,6 +142,6 @@ pub(crate) async fn announce_loop(node: &ControlPlane) {
     loop {
         cluster.open_slots.wait().await;
         tokio::time::sleep(ANNOUNCE_AFTER).await;
-        node.announce_open_slots().await;
+        announce_open_slots(node).await;
     }
 }

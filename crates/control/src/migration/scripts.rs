@@ -45,33 +45,30 @@ fn decode(mut chunk: Bytes) -> Option<BTreeSet<Bytes>> {
     Some(scripts)
 }
 
-impl ControlPlane {
-    /// Loads the scripts of a chunk into a shard, if this node leads the shard.
-    pub(crate) async fn load_scripts(&self, group: GroupId, chunk: Bytes) -> Answer {
-        let is_ready =
-            |replica: &std::sync::Arc<shard::Replica>| replica.leads() && replica.shard.formats.allows(SCRIPTS_FORMAT);
-        let Some(replica) = self.replica_of(group).filter(is_ready) else { return Answer::NotNow };
-        let within = APPLIED_WITHIN + extra_time_for(chunk.len());
-        let Some(mut missing) = decode(chunk) else {
-            return Answer::Refused("scripts that this version cannot read".to_owned());
-        };
-        match replica.shard.data.read_within(within).await {
-            Some(data) => data.scripts.table.loaded().for_each(|script| drop(missing.take(script))),
-            None => return Answer::NotNow,
-        }
-        if missing.is_empty() {
-            return Answer::Accepted(None);
-        }
-        if !replica.shard.propose_scripts(missing.iter().map(|script| &script[..]), self.clock.monotonic_ns()) {
-            return Answer::NotNow;
-        }
-        let has_all = |data: &Data| {
-            data.scripts.table.loaded().filter(|script| missing.contains(*script)).count() == missing.len()
-        };
-        match tokio::time::timeout(within, replica.shard.until(has_all)).await {
-            Ok(()) => Answer::Accepted(None),
-            Err(_) => Answer::Refused("the scripts were not loaded in time, or its cache is full".to_owned()),
-        }
+/// Loads the scripts of a chunk into a shard, if this node leads the shard.
+pub(crate) async fn load_scripts(node: &ControlPlane, group: GroupId, chunk: Bytes) -> Answer {
+    let is_ready =
+        |replica: &std::sync::Arc<shard::Replica>| replica.leads() && replica.shard.formats.allows(SCRIPTS_FORMAT);
+    let Some(replica) = node.replica_of(group).filter(is_ready) else { return Answer::NotNow };
+    let within = APPLIED_WITHIN + extra_time_for(chunk.len());
+    let Some(mut missing) = decode(chunk) else {
+        return Answer::Refused("scripts that this version cannot read".to_owned());
+    };
+    match replica.shard.data.read_within(within).await {
+        Some(data) => data.scripts.table.loaded().for_each(|script| drop(missing.take(script))),
+        None => return Answer::NotNow,
+    }
+    if missing.is_empty() {
+        return Answer::Accepted(None);
+    }
+    if !replica.shard.propose_scripts(missing.iter().map(|script| &script[..]), node.clock.monotonic_ns()) {
+        return Answer::NotNow;
+    }
+    let has_all =
+        |data: &Data| data.scripts.table.loaded().filter(|script| missing.contains(*script)).count() == missing.len();
+    match tokio::time::timeout(within, replica.shard.until(has_all)).await {
+        Ok(()) => Answer::Accepted(None),
+        Err(_) => Answer::Refused("the scripts were not loaded in time, or its cache is full".to_owned()),
     }
 }
 

@@ -14,60 +14,56 @@ use crate::peer::addresses::any_node_at;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::{ask, ask_each};
 
-impl ControlPlane {
-    /// Sends a request of the admin API to the selected nodes, which may include this one. Returns the answers that
-    /// arrive in time. The answer of a node that does not know such requests is empty.
-    pub async fn send_admin_request(
-        &self,
-        is_selected: impl Fn(NodeId) -> bool,
-        question: Bytes,
-        timeout: Duration,
-    ) -> Vec<(NodeId, Bytes)> {
-        let local = is_selected(self.id())
-            .then(|| tokio::time::timeout(timeout, self.network.backend.answer_admin_request(question.clone())));
-        let mut others = self.other_nodes();
-        others.retain(|other| is_selected(other.node));
-        let answers = match self.transport() {
-            Some(transport) => ask_each(transport, &others, &Request::Admin(question), timeout).await,
-            None => Vec::new(),
-        };
-        let content = |answer| if let Answer::Admin(bytes) = answer { bytes } else { Bytes::new() };
-        let mut all: Vec<_> =
-            others.iter().zip(answers).filter_map(|(to, answer)| Some((to.node, content(answer?)))).collect();
-        if let Some(local) = local {
-            all.extend(local.await.ok().map(|answer| (self.id(), answer)));
-        }
-        all
+/// Sends a request of the admin API to the selected nodes, which may include this one. Returns the answers that
+/// arrive in time. The answer of a node that does not know such requests is empty.
+pub async fn send_admin_request(
+    node: &ControlPlane,
+    is_selected: impl Fn(NodeId) -> bool,
+    question: Bytes,
+    timeout: Duration,
+) -> Vec<(NodeId, Bytes)> {
+    let local = is_selected(node.id())
+        .then(|| tokio::time::timeout(timeout, node.network.backend.answer_admin_request(question.clone())));
+    let mut others = node.other_nodes();
+    others.retain(|other| is_selected(other.node));
+    let answers = match node.transport() {
+        Some(transport) => ask_each(transport, &others, &Request::Admin(question), timeout).await,
+        None => Vec::new(),
+    };
+    let content = |answer| if let Answer::Admin(bytes) = answer { bytes } else { Bytes::new() };
+    let mut all: Vec<_> =
+        others.iter().zip(answers).filter_map(|(to, answer)| Some((to.node, content(answer?)))).collect();
+    if let Some(local) = local {
+        all.extend(local.await.ok().map(|answer| (node.id(), answer)));
     }
+    all
+}
 
-    /// Asks the node at the address in `meet` for its id and the number of nodes in its cluster. `None` if no cluster
-    /// node answers there.
-    pub async fn inspect_node(&self, meet: &Meet) -> Option<(topology::NodeId, u64)> {
-        match ask(self.transport()?, &any_node_at(&meet.address), &Request::Hello).await? {
-            Answer::Cluster { node, nodes, .. } => Some((topology::NodeId(node.0), nodes)),
-            _ => None,
-        }
+/// Asks the node at the address in `meet` for its id and the number of nodes in its cluster. `None` if no cluster
+/// node answers there.
+pub async fn inspect_node(control: &ControlPlane, meet: &Meet) -> Option<(topology::NodeId, u64)> {
+    match ask(control.transport()?, &any_node_at(&meet.address), &Request::Hello).await? {
+        Answer::Cluster { node, nodes, .. } => Some((topology::NodeId(node.0), nodes)),
+        _ => None,
     }
+}
 
-    /// Sends a request to the `Backend` of a node, which may be this one. The request is sent when this returns, even
-    /// if the caller does not await the answer.
-    pub fn send_to_backend(
-        &self,
-        to: topology::NodeId,
-        request: Bytes,
-        timeout: Duration,
-    ) -> Pin<Box<dyn Future<Output = Result<Bytes, TransportError>> + Send>> {
-        let to = NodeId(to.0);
-        if to == self.id() {
-            let answering = Arc::clone(&self.network.backend).answer(to, request);
-            return Box::pin(async move { Ok(answering.await) });
-        }
-        let address = self.transport().and_then(|links| Some((links, links.addresses().newest(to)?)));
-        let Some((links, address)) = address else {
-            return Box::pin(std::future::ready(Err(TransportError::Unreachable(
-                "its address is not known".to_owned(),
-            ))));
-        };
-        Box::pin(links.request(&PeerAddress { node: to, address }, Class::Commands, request.into(), timeout))
+/// Sends a request to the `Backend` of a node, which may be this one. The request is sent when this returns, even
+/// if the caller does not await the answer.
+pub fn send_to_backend(
+    control: &ControlPlane,
+    to: topology::NodeId,
+    request: Bytes,
+    timeout: Duration,
+) -> Pin<Box<dyn Future<Output = Result<Bytes, TransportError>> + Send>> {
+    let to = NodeId(to.0);
+    if to == control.id() {
+        let answering = Arc::clone(&control.network.backend).answer(to, request);
+        return Box::pin(async move { Ok(answering.await) });
     }
+    let address = control.transport().and_then(|links| Some((links, links.addresses().newest(to)?)));
+    let Some((links, address)) = address else {
+        return Box::pin(std::future::ready(Err(TransportError::Unreachable("its address is not known".to_owned()))));
+    };
+    Box::pin(links.request(&PeerAddress { node: to, address }, Class::Commands, request.into(), timeout))
 }

@@ -8,16 +8,30 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft::{Class, Clock, GroupId, Member, NodeId, PeerService, ReplicaId};
 
+use crate::check::answer_check;
 use crate::control_plane::ControlPlane;
+use crate::failover::promotion::request_promotion;
 use crate::identity::single_process;
+use crate::migration::precheck::answer_migration_check;
+use crate::migration::requests::import_keys;
+use crate::migration::scripts::load_scripts;
 use crate::peer::announced;
 use crate::peer::messages::{Answer, Identity, MARK, Request};
+use crate::propagation::feed::keep_feed_alive_for_peer;
+use crate::propagation::functions::functions_version;
+use crate::propagation::modules::oldest_modules_version;
+use crate::propagation::settings::propose_settings_of_peer;
 use crate::propagation::shared_settings::coordinator;
+use crate::propagation::topology_changes::propose_for_peer;
+use crate::propagation::users::propose_users_of_peer;
 use crate::proxy_only::answer;
+use crate::proxy_only::answer::oldest_users_version;
 use crate::pubsub::broadcast;
 use crate::quarantine::{decision, outdated_sole_voter, witness};
 use crate::reconciler;
+use crate::recovery::requests::answer_recoveries;
 use crate::replicas::health;
+use crate::single_shard::voter_set::chooses_voters;
 use crate::single_shard::{join, second_master};
 use crate::upgrade::negotiation;
 
@@ -129,9 +143,9 @@ impl PeerService for Peers {
                 Work::Answered(answer) => answer,
                 Work::Boxed(serving) => serving.await,
                 Work::TransferLeader(node, group, to) => reconciler::answer_transfer(node, group, to).await.encode(),
-                Work::Import(node, group, keys) => node.import(group, &keys).await.encode(),
-                Work::LoadScripts(node, group, chunk) => node.load_scripts(group, chunk).await.encode(),
-                Work::MigrationCheck(node, request) => node.answer_migration_check(&request).await.encode(),
+                Work::Import(node, group, keys) => import_keys(&node, group, &keys).await.encode(),
+                Work::LoadScripts(node, group, chunk) => load_scripts(&node, group, chunk).await.encode(),
+                Work::MigrationCheck(node, request) => answer_migration_check(&node, &request).await.encode(),
                 Work::Address(node, request) => single_process::answer(node, request).await.encode(),
                 Work::Joiner(node, request) => reconciler::answer_joiner(node, request).await.encode(),
                 Work::ReadIndex(node, group) => read_index(&node, group).await.encode(),
@@ -152,11 +166,11 @@ impl Peers {
     /// Answers requests about function libraries and ACL users.
     fn share(&self, request: &Request) -> Answer {
         match request {
-            Request::Users(group, users) => self.node.propose_users_of_peer(*group, users),
+            Request::Users(group, users) => propose_users_of_peer(&self.node, *group, users),
             Request::FunctionsVersion(group) => {
-                self.node.functions_version(*group).map_or(Answer::NotNow, Answer::Index)
+                functions_version(&self.node, *group).map_or(Answer::NotNow, Answer::Index)
             }
-            _ => Answer::Index(self.node.oldest_users_version()),
+            _ => Answer::Index(oldest_users_version(&self.node)),
         }
     }
 
@@ -166,9 +180,9 @@ impl Peers {
             Some(asked @ (Request::UsersVersion | Request::Users(..) | Request::FunctionsVersion(_))) => {
                 self.share(&asked)
             }
-            Some(Request::ModulesVersion) => Answer::Index(self.node.oldest_modules_version()),
-            Some(Request::FeedConsumed(group, id)) => self.node.keep_feed_alive_for_peer(group, &id),
-            Some(Request::Settings(group, lines)) => self.node.propose_settings_of_peer(group, &lines),
+            Some(Request::ModulesVersion) => Answer::Index(oldest_modules_version(&self.node)),
+            Some(Request::FeedConsumed(group, id)) => keep_feed_alive_for_peer(&self.node, group, &id),
+            Some(Request::Settings(group, lines)) => propose_settings_of_peer(&self.node, group, &lines),
             Some(Request::Acknowledged { group, voters }) => witness::told(&self.node, group, voters),
             Some(Request::LastAcknowledged { group, replica }) => {
                 witness::last_acknowledged(&self.node, group, replica)
@@ -178,7 +192,7 @@ impl Peers {
             Some(Request::Profile) => Answer::Profile(self.node.profile(self.node.id())),
             Some(Request::Health(group)) => health::answer(&self.node, group),
             Some(Request::Check { group, id, version: shard::DIGEST_VERSION, query }) => {
-                self.node.answer_check(group, id, &query)
+                answer_check(&self.node, group, id, &query)
             }
             Some(Request::Check { .. }) => Answer::Refused("its version computes other digests".to_owned()),
             Some(Request::FreeMemory) => health::free_memory(&self.node),
@@ -193,7 +207,7 @@ impl Peers {
             }
             Some(Request::Bootstrap(invitation)) => self.form(&invitation),
             Some(Request::Follow(member)) => join::admit(&self.node, member),
-            Some(Request::Join { member }) if self.node.chooses_voters() => join::admit(&self.node, member),
+            Some(Request::Join { member }) if chooses_voters(&self.node) => join::admit(&self.node, member),
             Some(Request::Join { member }) => self.join(member),
             Some(Request::Change(group, payload)) => self.change(group, payload),
             Some(Request::Leads { group, term, node }) => {
@@ -210,7 +224,7 @@ impl Peers {
             Some(Request::Running(node)) => self.record_stopping(node, false),
             Some(Request::IsMember(group, replica)) => reconciler::is_member(&self.node, group, replica),
             Some(Request::Knows(cluster, node)) => self.knows(cluster, node),
-            Some(Request::Recoveries(cluster, node)) => self.node.answer_recoveries(cluster, node),
+            Some(Request::Recoveries(cluster, node)) => answer_recoveries(&self.node, cluster, node),
             Some(
                 Request::ReadIndex(_)
                 | Request::Store { .. }
@@ -257,7 +271,7 @@ impl Peers {
     }
 
     fn promote(&self, group: GroupId) -> Answer {
-        self.node.request_promotion(group);
+        request_promotion(&self.node, group);
         Answer::Accepted(None)
     }
 
@@ -267,7 +281,7 @@ impl Peers {
     }
 
     fn change(&self, group: GroupId, payload: Bytes) -> Answer {
-        if self.node.propose_for_peer(group, payload) { Answer::Accepted(None) } else { Answer::NotNow }
+        if propose_for_peer(&self.node, group, payload) { Answer::Accepted(None) } else { Answer::NotNow }
     }
 
     fn knows(&self, cluster: GroupId, node: NodeId) -> Answer {

@@ -20,6 +20,7 @@ use crate::control_plane::ControlPlane;
 use crate::peer::addresses::peer;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::extra_time_for;
+use crate::propagation::topology_changes::change_topology;
 use crate::upgrade::negotiation;
 
 /// How long a client waits until all shards have the new functions.
@@ -34,100 +35,97 @@ const PROPOSE_AGAIN_AFTER: Duration = Duration::from_secs(5);
 /// functions.
 const AGREE_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-impl ControlPlane {
-    /// The function libraries of the cluster, as this node knows them. `None` outside of a cluster, and until the
-    /// topology is known.
-    pub fn functions(&self) -> Option<Functions> {
-        Some(self.cluster()?.topology()?.functions().clone())
-    }
+/// The function libraries of the cluster, as this node knows them. `None` outside of a cluster, and until the
+/// topology is known.
+pub fn current_functions(node: &ControlPlane) -> Option<Functions> {
+    Some(node.cluster()?.topology()?.functions().clone())
+}
 
-    /// Replaces the function libraries of the cluster. Build `payload` from [`Self::functions`], and pass their version
-    /// plus 1 as `version`. If the libraries have changed meanwhile, the refusal is
-    /// [`Refusal::FunctionsChanged`](topology::Refusal::FunctionsChanged): read them again and retry.
-    ///
-    /// # Errors
-    /// [`Undecided`] if the result is not known in time.
-    pub async fn change_functions(&self, version: u64, payload: &[u8]) -> Result<Decision, Undecided> {
-        self.change_topology(vec![Change::SetFunctions { version, payload: payload.into() }]).await
-    }
+/// Replaces the function libraries of the cluster. Build `payload` from [`current_functions`], and pass their version
+/// plus 1 as `version`. If the libraries have changed meanwhile, the refusal is
+/// [`Refusal::FunctionsChanged`](topology::Refusal::FunctionsChanged): read them again and retry.
+///
+/// # Errors
+/// [`Undecided`] if the result is not known in time.
+pub async fn change_functions(node: &ControlPlane, version: u64, payload: &[u8]) -> Result<Decision, Undecided> {
+    change_topology(node, vec![Change::SetFunctions { version, payload: payload.into() }]).await
+}
 
-    /// Whether all other nodes can read this log entry format. Polls the nodes once more before it returns false.
-    pub async fn all_read_entries_of(&self, format: u8) -> bool {
-        // The only shard may have written the format already, under a leader that this node has never polled.
-        let is_written = self.cluster().is_none() && self.home().shard.formats.written() >= format;
-        if is_written && !self.config.current().hold_formats.is_first() {
-            return true;
-        }
-        let all_read = || {
-            let others = self.other_nodes().into_iter().map(|other| other.node);
-            negotiation::writable(self, others).entry >= format
-        };
-        if !all_read() {
-            negotiation::ask_now(self).await;
-        }
-        all_read()
+/// Whether all other nodes can read this log entry format. Polls the nodes once more before it returns false.
+pub async fn all_read_entries_of(node: &ControlPlane, format: u8) -> bool {
+    // The only shard may have written the format already, under a leader that this node has never polled.
+    let is_written = node.cluster().is_none() && node.home().shard.formats.written() >= format;
+    if is_written && !node.config.current().hold_formats.is_first() {
+        return true;
     }
+    let all_read = || {
+        let others = node.other_nodes().into_iter().map(|other| other.node);
+        negotiation::writable(node, others).entry >= format
+    };
+    if !all_read() {
+        negotiation::ask_now(node).await;
+    }
+    all_read()
+}
 
-    /// Waits until the leader of every shard reports that it has applied this version of the functions, or a later one.
-    /// Returns false after 2 s, and logs the missing shards; they get the functions as soon as they have a leader that
-    /// knows the topology. Also returns false if this node does not know the topology.
-    pub async fn functions_are_everywhere(&self, version: u64) -> bool {
-        let Some(topology) = self.cluster().and_then(Cluster::topology) else { return false };
-        let mut missing: Vec<ShardId> = topology.shards().keys().copied().collect();
-        let asking = async {
-            loop {
-                missing = self.without_functions(&missing, version).await;
-                if missing.is_empty() {
-                    return;
-                }
-                tokio::time::sleep(ASK_AGAIN_AFTER).await;
+/// Waits until the leader of every shard reports that it has applied this version of the functions, or a later one.
+/// Returns false after 2 s, and logs the missing shards; they get the functions as soon as they have a leader that
+/// knows the topology. Also returns false if this node does not know the topology.
+pub async fn functions_are_everywhere(node: &ControlPlane, version: u64) -> bool {
+    let Some(topology) = node.cluster().and_then(Cluster::topology) else { return false };
+    let mut missing: Vec<ShardId> = topology.shards().keys().copied().collect();
+    let asking = async {
+        loop {
+            missing = without_functions(node, &missing, version).await;
+            if missing.is_empty() {
+                return;
             }
-        };
-        let is_done = tokio::time::timeout(EVERYWHERE_WITHIN, asking).await.is_ok();
-        if !is_done {
-            let shards = missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
-            tracing::warn!(version, shards, "these shards could not be reached, and run the functions from before");
+            tokio::time::sleep(ASK_AGAIN_AFTER).await;
         }
-        is_done
+    };
+    let is_done = tokio::time::timeout(EVERYWHERE_WITHIN, asking).await.is_ok();
+    if !is_done {
+        let shards = missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+        tracing::warn!(version, shards, "these shards could not be reached, and run the functions from before");
     }
+    is_done
+}
 
-    /// Polls the leaders of `shards`. Returns the shards whose functions are older than `version`, or whose leader does
-    /// not answer.
-    async fn without_functions(&self, shards: &[ShardId], version: u64) -> Vec<ShardId> {
-        let Some((cluster, topology)) = self.cluster().and_then(|cluster| Some((cluster, cluster.topology()?))) else {
-            return shards.to_vec();
-        };
-        let (routes, mut asked, mut missing) = (cluster.routes(), Vec::new(), Vec::new());
-        // A shard that was removed in the meantime needs no functions.
-        for &shard in shards.iter().filter(|shard| topology.shard(**shard).is_some()) {
-            let leader = routes.view().and_then(|view| view.leader(shard)).map(|leader| leader.node);
-            let other = leader
-                .filter(|leader| *leader != cluster.me())
-                .and_then(|leader| topology.nodes().get_key_value(&leader));
-            match (other, self.transport()) {
-                (Some((id, node)), Some(transport)) => {
-                    let request = Request::FunctionsVersion(GroupId(shard.0)).encode();
-                    let to = peer(*id, &node.endpoint);
-                    asked.push((shard, transport.request(&to, Class::Control, request.into(), ANSWER_WITHIN)));
-                }
-                _ if self.functions_version(GroupId(shard.0)).is_some_and(|applied| applied >= version) => (),
-                _ => missing.push(shard),
+/// Polls the leaders of `shards`. Returns the shards whose functions are older than `version`, or whose leader does
+/// not answer.
+async fn without_functions(control: &ControlPlane, shards: &[ShardId], version: u64) -> Vec<ShardId> {
+    let Some((cluster, topology)) = control.cluster().and_then(|cluster| Some((cluster, cluster.topology()?))) else {
+        return shards.to_vec();
+    };
+    let (routes, mut asked, mut missing) = (cluster.routes(), Vec::new(), Vec::new());
+    // A shard that was removed in the meantime needs no functions.
+    for &shard in shards.iter().filter(|shard| topology.shard(**shard).is_some()) {
+        let leader = routes.view().and_then(|view| view.leader(shard)).map(|leader| leader.node);
+        let other =
+            leader.filter(|leader| *leader != cluster.me()).and_then(|leader| topology.nodes().get_key_value(&leader));
+        match (other, control.transport()) {
+            (Some((id, node)), Some(transport)) => {
+                let request = Request::FunctionsVersion(GroupId(shard.0)).encode();
+                let to = peer(*id, &node.endpoint);
+                asked.push((shard, transport.request(&to, Class::Control, request.into(), ANSWER_WITHIN)));
             }
+            _ if functions_version(control, GroupId(shard.0)).is_some_and(|applied| applied >= version) => (),
+            _ => missing.push(shard),
         }
-        for (shard, answer) in asked {
-            let answer = answer.await.ok().and_then(|answer| Answer::decode(&answer));
-            if !matches!(answer, Some(Answer::Index(applied)) if applied >= version) {
-                missing.push(shard);
-            }
-        }
-        missing
     }
+    for (shard, answer) in asked {
+        let answer = answer.await.ok().and_then(|answer| Answer::decode(&answer));
+        if !matches!(answer, Some(Answer::Index(applied)) if applied >= version) {
+            missing.push(shard);
+        }
+    }
+    missing
+}
 
-    /// The version of the functions that a shard has applied, if this node leads it.
-    pub(crate) fn functions_version(&self, group: GroupId) -> Option<u64> {
-        let replica = self.replica_of(group).filter(|replica| replica.leads())?;
-        Some(replica.shard.applied.functions_version())
-    }
+/// The version of the functions that a shard has applied, if this node leads it.
+pub(crate) fn functions_version(node: &ControlPlane, group: GroupId) -> Option<u64> {
+    let replica = node.replica_of(group).filter(|replica| replica.leads())?;
+    Some(replica.shard.applied.functions_version())
 }
 
 /// Proposes the topology's functions to the log of a shard that this node leads. It remembers its last proposal, to

@@ -13,6 +13,7 @@ use crate::cluster::{Cluster, Meta};
 use crate::control_plane::ControlPlane;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask;
+use crate::propagation::topology_changes::change_topology;
 
 /// The pause before a retry, for example during an election.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
@@ -26,43 +27,41 @@ impl Meta {
     }
 }
 
-impl ControlPlane {
-    /// Waits until this node's routes include every topology change that any node acknowledged before this call.
-    /// Returns false if that takes longer than `timeout`. Outside of a cluster there is nothing to wait for.
-    pub async fn topology_read_barrier(&self, timeout: Duration) -> bool {
-        let Some(cluster) = self.cluster() else { return true };
-        let catching_up = async {
-            let version = loop {
-                match self.ask_topology_version(cluster).await {
-                    Some(version) => break version,
-                    None => tokio::time::sleep(RETRY_AFTER).await,
-                }
-            };
-            let mut route_changes = cluster.watch_routes();
-            while cluster.routes().view().is_none_or(|view| view.version() < version) {
-                // This fails only if the node has shut down.
-                drop(route_changes.changed().await);
+/// Waits until this node's routes include every topology change that any node acknowledged before this call.
+/// Returns false if that takes longer than `timeout`. Outside of a cluster there is nothing to wait for.
+pub async fn topology_read_barrier(node: &ControlPlane, timeout: Duration) -> bool {
+    let Some(cluster) = node.cluster() else { return true };
+    let catching_up = async {
+        let version = loop {
+            match ask_topology_version(node, cluster).await {
+                Some(version) => break version,
+                None => tokio::time::sleep(RETRY_AFTER).await,
             }
         };
-        tokio::time::timeout(timeout, catching_up).await.is_ok()
-    }
+        let mut route_changes = cluster.watch_routes();
+        while cluster.routes().view().is_none_or(|view| view.version() < version) {
+            // This fails only if the node has shut down.
+            drop(route_changes.changed().await);
+        }
+    };
+    tokio::time::timeout(timeout, catching_up).await.is_ok()
+}
 
-    /// Makes one attempt to get [`Meta::confirmed_version`] from the leader.
-    async fn ask_topology_version(&self, cluster: &Cluster) -> Option<u64> {
-        let meta = cluster.meta()?;
-        let status = meta.status();
-        if status.leads() {
-            return meta.confirmed_version().await;
+/// Makes one attempt to get [`Meta::confirmed_version`] from the leader.
+async fn ask_topology_version(node: &ControlPlane, cluster: &Cluster) -> Option<u64> {
+    let meta = cluster.meta()?;
+    let status = meta.status();
+    if status.leads() {
+        return meta.confirmed_version().await;
+    }
+    match ask(node.transport()?, &status.leader?.address(), &Request::ReadIndex(meta.id())).await? {
+        Answer::Index(version) => Some(version),
+        // An earlier release answers this request only for shards. An empty change is a barrier too, but costs a
+        // log entry.
+        Answer::Refused(_) => {
+            change_topology(node, Vec::new()).await.ok()?.ok()?;
+            Some(meta.topology()?.version())
         }
-        match ask(self.transport()?, &status.leader?.address(), &Request::ReadIndex(meta.id())).await? {
-            Answer::Index(version) => Some(version),
-            // An earlier release answers this request only for shards. An empty change is a barrier too, but costs a
-            // log entry.
-            Answer::Refused(_) => {
-                self.change_topology(Vec::new()).await.ok()?.ok()?;
-                Some(meta.topology()?.version())
-            }
-            _ => None,
-        }
+        _ => None,
     }
 }

@@ -10,6 +10,7 @@ use shard::{Replica, ShardSettings};
 use crate::control_plane::ControlPlane;
 use crate::not_done::NotDone;
 use crate::peer::messages::{Answer, Request};
+use crate::peer::queries::ask_read_index;
 use crate::peer::request::ask;
 
 /// How long settings that the leader has proposed may take to arrive here.
@@ -18,92 +19,102 @@ const POLL_EVERY: Duration = Duration::from_millis(2);
 
 const UNCERTAIN: NotDone = NotDone::Uncertain("the settings were proposed, and may or may not have been applied");
 
-impl ControlPlane {
-    /// Changes settings of this replica's shard through the leader. The replica first catches up, then asks the leader
-    /// to propose the values that differ, and waits until they are applied here.
-    ///
-    /// # Errors
-    /// If no leader accepts the settings, or they are not applied here in time.
-    pub async fn set_by_leader(&self, replica: &Replica, pairs: &[(&'static str, String)]) -> Result<(), NotDone> {
-        if pairs.is_empty() {
-            return Ok(());
-        }
-        // Otherwise the edits might come second, and undo this change.
-        self.share_setting_edits().await?;
-        self.propose_by_leader(replica, pairs).await
+/// Changes settings of this replica's shard through the leader. The replica first catches up, then asks the leader
+/// to propose the values that differ, and waits until they are applied here.
+///
+/// # Errors
+/// If no leader accepts the settings, or they are not applied here in time.
+pub async fn set_by_leader(
+    node: &ControlPlane,
+    replica: &Replica,
+    pairs: &[(&'static str, String)],
+) -> Result<(), NotDone> {
+    if pairs.is_empty() {
+        return Ok(());
     }
+    // Otherwise the edits might come second, and undo this change.
+    share_setting_edits(node).await?;
+    propose_by_leader(node, replica, pairs).await
+}
 
-    /// Gives the node's shard the directives that were edited in the node's configuration, unless it has them already.
-    ///
-    /// # Errors
-    /// As [`Self::set_by_leader`].
-    pub async fn share_setting_edits(&self) -> Result<(), NotDone> {
-        let _sharing = self.propagation.sharing_edits.lock().await;
-        let edits = self.config.shard_edits();
-        if !edits.is_empty() {
-            self.propose_by_leader(&self.home(), &edits).await?;
-            self.config.record_shard_settings();
-        }
-        Ok(())
+/// Gives the node's shard the directives that were edited in the node's configuration, unless it has them already.
+///
+/// # Errors
+/// As [`set_by_leader`].
+pub async fn share_setting_edits(node: &ControlPlane) -> Result<(), NotDone> {
+    let _sharing = node.propagation.sharing_edits.lock().await;
+    let edits = node.config.shard_edits();
+    if !edits.is_empty() {
+        propose_by_leader(node, &node.home(), &edits).await?;
+        node.config.record_shard_settings();
     }
+    Ok(())
+}
 
-    async fn propose_by_leader(&self, replica: &Replica, pairs: &[(&'static str, String)]) -> Result<(), NotDone> {
-        // Catch up BEFORE comparing the values: a lagging replica has stale values.
-        if !self.await_current_settings(replica).await {
-            return Err(NotDone::NoMajority);
-        }
-        let pairs = &self.differing(replica, pairs);
-        if pairs.is_empty() {
-            return Ok(());
-        }
-        let (leader, group) = (replica.status().leader, replica.group().ok_or(NotDone::NoMajority)?.id());
-        let (leader, transport) = (leader.ok_or(NotDone::NoMajority)?, self.transport().ok_or(NotDone::NoMajority)?);
-        let lines: String = pairs.iter().map(|(name, value)| format!("{name} {value}\n")).collect();
-        let answer = match replica.leads() {
-            true => Some(self.propose_settings_of_peer(group, &lines.into())),
-            false => ask(transport, &leader.address(), &Request::Settings(group, lines.into())).await,
-        };
-        match answer {
-            Some(Answer::Accepted(_)) => (),
-            // The leader runs an older release that does not know this request.
-            Some(Answer::Refused(_)) => return Err(NotDone::OnlyOnLeader),
-            _ => return Err(NotDone::NoMajority),
-        }
-        let applied = async {
-            while !self.has_settings(replica, pairs) {
-                tokio::time::sleep(POLL_EVERY).await;
-            }
-        };
-        tokio::time::timeout(APPLIED_WITHIN, applied).await.map_err(|_| UNCERTAIN)
+async fn propose_by_leader(
+    node: &ControlPlane,
+    replica: &Replica,
+    pairs: &[(&'static str, String)],
+) -> Result<(), NotDone> {
+    // Catch up BEFORE comparing the values: a lagging replica has stale values.
+    if !await_current_settings(node, replica).await {
+        return Err(NotDone::NoMajority);
     }
-
-    /// Waits briefly until a replica has applied the settings that its leader has committed. Returns whether it has.
-    pub async fn await_current_settings(&self, replica: &Replica) -> bool {
-        let catching_up = replica.confirm_reading(async |leader, group| self.read_index(leader, group).await);
-        tokio::time::timeout(APPLIED_WITHIN, catching_up).await == Ok(true)
+    let pairs = &differing_settings(node, replica, pairs);
+    if pairs.is_empty() {
+        return Ok(());
     }
-
-    /// Whether a replica has applied all of these settings.
-    pub fn has_settings(&self, replica: &Replica, pairs: &[(&'static str, String)]) -> bool {
-        self.propagation.applied_settings.has(replica, pairs)
+    let (leader, group) = (replica.status().leader, replica.group().ok_or(NotDone::NoMajority)?.id());
+    let (leader, transport) = (leader.ok_or(NotDone::NoMajority)?, node.transport().ok_or(NotDone::NoMajority)?);
+    let lines: String = pairs.iter().map(|(name, value)| format!("{name} {value}\n")).collect();
+    let answer = match replica.leads() {
+        true => Some(propose_settings_of_peer(node, group, &lines.into())),
+        false => ask(transport, &leader.address(), &Request::Settings(group, lines.into())).await,
+    };
+    match answer {
+        Some(Answer::Accepted(_)) => (),
+        // The leader runs an older release that does not know this request.
+        Some(Answer::Refused(_)) => return Err(NotDone::OnlyOnLeader),
+        _ => return Err(NotDone::NoMajority),
     }
-
-    /// Returns the `pairs` whose values differ from the replica's current settings.
-    fn differing(&self, replica: &Replica, pairs: &[(&'static str, String)]) -> Vec<(&'static str, String)> {
-        let present = self.propagation.applied_settings.pairs(replica);
-        pairs.iter().filter(|pair| !present.contains(pair)).cloned().collect()
-    }
-
-    /// Proposes settings for a follower, if this node leads the group.
-    pub(crate) fn propose_settings_of_peer(&self, group: GroupId, lines: &Bytes) -> Answer {
-        let Some(replica) = self.replica_of(group).filter(|replica| replica.leads()) else { return Answer::NotNow };
-        match parse(lines) {
-            Some(pairs) => {
-                replica.shard.propose_settings(&pairs, self.clock.monotonic_ns());
-                Answer::Accepted(None)
-            }
-            None => Answer::Refused("settings that this version does not know".to_owned()),
+    let applied = async {
+        while !has_settings(node, replica, pairs) {
+            tokio::time::sleep(POLL_EVERY).await;
         }
+    };
+    tokio::time::timeout(APPLIED_WITHIN, applied).await.map_err(|_| UNCERTAIN)
+}
+
+/// Waits briefly until a replica has applied the settings that its leader has committed. Returns whether it has.
+pub async fn await_current_settings(node: &ControlPlane, replica: &Replica) -> bool {
+    let catching_up = replica.confirm_reading(async |leader, group| ask_read_index(node, leader, group).await);
+    tokio::time::timeout(APPLIED_WITHIN, catching_up).await == Ok(true)
+}
+
+/// Whether a replica has applied all of these settings.
+pub fn has_settings(node: &ControlPlane, replica: &Replica, pairs: &[(&'static str, String)]) -> bool {
+    node.propagation.applied_settings.has(replica, pairs)
+}
+
+/// Returns the `pairs` whose values differ from the replica's current settings.
+fn differing_settings(
+    node: &ControlPlane,
+    replica: &Replica,
+    pairs: &[(&'static str, String)],
+) -> Vec<(&'static str, String)> {
+    let present = node.propagation.applied_settings.pairs(replica);
+    pairs.iter().filter(|pair| !present.contains(pair)).cloned().collect()
+}
+
+/// Proposes settings for a follower, if this node leads the group.
+pub(crate) fn propose_settings_of_peer(node: &ControlPlane, group: GroupId, lines: &Bytes) -> Answer {
+    let Some(replica) = node.replica_of(group).filter(|replica| replica.leads()) else { return Answer::NotNow };
+    match parse(lines) {
+        Some(pairs) => {
+            replica.shard.propose_settings(&pairs, node.clock.monotonic_ns());
+            Answer::Accepted(None)
+        }
+        None => Answer::Refused("settings that this version does not know".to_owned()),
     }
 }
 

@@ -14,6 +14,9 @@ use crate::control_plane::ControlPlane;
 use crate::not_done::NotDone;
 use crate::peer::messages::Answer;
 use crate::peer::network::PendingAnswer;
+use crate::peer::queries::ask_read_index;
+use crate::propagation::modules::versioned_modules;
+use crate::propagation::read_barrier::topology_read_barrier;
 use crate::proxy_only::messages::{Access, POLL_WAIT, PubSubRequest, RELAYED, Report, Stamp, Watch, Watched};
 use crate::proxy_only::table::{RouteTable, ranges_of};
 use crate::pubsub::requests::DECLINED;
@@ -28,16 +31,14 @@ const NO_MAJORITY: &str = "it reaches no majority, so it cannot tell whether it 
 const TOO_MANY: &str = "it serves too many proxy-only nodes";
 const UNREADABLE: &str = "it cannot read the request of this proxy: upgrade the members first";
 
-impl ControlPlane {
-    /// How many proxy-only nodes get their routes and users from this node.
-    pub fn proxy_only_count(&self) -> usize {
-        self.network.downstream.users_versions().len()
-    }
+/// How many proxy-only nodes get their routes and users from this node.
+pub fn proxy_only_count(node: &ControlPlane) -> usize {
+    node.network.downstream.users_versions().len()
+}
 
-    /// The oldest version of the ACL users on this node and on the proxy-only nodes that poll it.
-    pub(crate) fn oldest_users_version(&self) -> u64 {
-        self.network.downstream.users_versions().into_iter().fold(self.config.durable_users_version(), u64::min)
-    }
+/// The oldest version of the ACL users on this node and on the proxy-only nodes that poll it.
+pub(crate) fn oldest_users_version(node: &ControlPlane) -> u64 {
+    node.network.downstream.users_versions().into_iter().fold(node.config.durable_users_version(), u64::min)
 }
 
 /// Answers a [`Watch`].
@@ -60,7 +61,7 @@ async fn report(node: &ControlPlane, proxy: NodeId, watch: Watch) -> Result<Repo
     }
     let _poll = node.network.downstream.open_poll(proxy, &watch).ok_or(TOO_MANY)?;
     let (mut routes, mut access) = (node.watch_leaders(), node.network.downstream.access_changes.subscribe());
-    let newer_modules = || Some(node.versioned_modules()).filter(|(version, _)| *version > watch.modules_version);
+    let newer_modules = || Some(versioned_modules(node)).filter(|(version, _)| *version > watch.modules_version);
     if watch.seen == Some(stamp(node)) && newer_modules().is_none() {
         tokio::select! {
             biased;
@@ -114,10 +115,10 @@ pub(crate) fn check_cluster(node: &ControlPlane, expected: Option<GroupId>) -> R
 /// that there are users at all.
 pub(crate) async fn confirm_state(node: &ControlPlane) -> bool {
     if node.cluster().is_some() {
-        return node.topology_read_barrier(POLL_WAIT).await;
+        return topology_read_barrier(node, POLL_WAIT).await;
     }
     let home = node.home();
-    let confirming = home.confirm_reading(async |leader: &Member, group| node.read_index(leader, group).await);
+    let confirming = home.confirm_reading(async |leader: &Member, group| ask_read_index(node, leader, group).await);
     timeout(POLL_WAIT, confirming).await.unwrap_or(false)
 }
 

@@ -23,6 +23,7 @@ use crate::control_plane::ControlPlane;
 use crate::peer::addresses::any_node_at;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask_each;
+use crate::propagation::topology_changes::change_topology;
 
 /// The pause between two checks.
 const POLL_EVERY: Duration = Duration::from_millis(100);
@@ -68,7 +69,7 @@ pub(super) async fn run(reconciler: Reconciler) {
             (Some(ids), _) if local == 0 && ids.iter().all(|id| topology.node(*id).is_some()) => {
                 let replicas = usize::from(node.config.current().cluster_replicas);
                 let changes = initial_slot_assignment(&topology, &ids, replicas, || ReplicaId(node.random.next_u64()));
-                if matches!(node.change_topology(changes).await, Ok(Ok(_))) {
+                if matches!(change_topology(node, changes).await, Ok(Ok(_))) {
                     tracing::info!("formed a cluster of {} nodes", ids.len());
                 }
             }
@@ -172,12 +173,12 @@ async fn replace(node: &ControlPlane, topology: &Topology, dead: NodeId, known: 
     let is_free = home.and_then(|home| topology.shard(home)).is_some_and(Shard::is_vacant);
     if is_free && topology.outlives_home_node(known.home) && home != Some(known.home) {
         let change = Change::Replicate { node: me, shard: known.home, replica: ReplicaId(node.random.next_u64()) };
-        if !matches!(node.change_topology(vec![change]).await, Ok(Ok(_))) {
+        if !matches!(change_topology(node, vec![change]).await, Ok(Ok(_))) {
             return;
         }
         tracing::info!("this node takes the place of the dead node that had its address");
     }
-    if matches!(node.change_topology(vec![Change::Forget { node: dead }]).await, Ok(Ok(_))) {
+    if matches!(change_topology(node, vec![Change::Forget { node: dead }]).await, Ok(Ok(_))) {
         tracing::info!(id = %dead, "the dead node that had this address was forgotten");
     }
 }

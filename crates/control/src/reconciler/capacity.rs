@@ -7,6 +7,7 @@ use raft::{Clock, GroupId};
 use topology::{Change, NodeId, ShardId, Standing, Topology};
 
 use super::Reconciler;
+use crate::identity::duplicates::warn_once;
 use crate::peer::addresses::peer;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask;
@@ -53,7 +54,10 @@ impl Capacity {
             {
                 self.refused_ns.insert((node, shard), reconciler.node.clock.monotonic_ns());
                 let group = GroupId(shard.0);
-                reconciler.node.warn_once(format!("node {node} has too little memory for a replica of shard {group}"));
+                warn_once(
+                    &reconciler.node,
+                    format!("node {node} has too little memory for a replica of shard {group}"),
+                );
                 return false;
             }
             self.placed_bytes.insert((node, shard), bytes);

@@ -29,9 +29,11 @@ use shard::Replica;
 
 use crate::cluster::Cluster;
 use crate::control_plane::ControlPlane;
+use crate::failover::promotion::request_promotion;
 use crate::not_done::NotDone;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask;
+use crate::propagation::topology_changes::change_topology;
 use crate::single_shard::voter_set;
 
 /// How long a failover may take while there is a leader.
@@ -70,7 +72,7 @@ async fn request_until_leading(node: &ControlPlane, refusal: &mut Option<NotDone
         return Err("You should send CLUSTER FAILOVER to a replica".into());
     }
     let (Some(group), Some(cluster)) = (home.group(), node.cluster()) else { return Err(NOT_READY.into()) };
-    node.request_promotion(group.id());
+    request_promotion(node, group.id());
     // A replica that has just started cannot be elected yet.
     group.eligible().await;
     let mut route_changes = cluster.watch_routes();
@@ -145,7 +147,7 @@ async fn become_voter(node: &ControlPlane, cluster: &Cluster, group: &Group) -> 
     let topology = cluster.topology().ok_or(NOT_READY)?;
     let changes = topology::promote(&topology, cluster.me());
     if !changes.is_empty() {
-        match node.change_topology(changes).await {
+        match change_topology(node, changes).await {
             Ok(Ok(_)) => (),
             Ok(Err(refusal)) => return Err(refusal.to_string().into()),
             Err(_) => return Err("The cluster has no majority to let this replica vote".into()),

@@ -24,12 +24,14 @@ use super::Reconciler;
 use super::groups::{forget, open_meta};
 use crate::cluster::{Cluster, MEETS_MAX, Meet, Meta, Undecided};
 use crate::control_plane::ControlPlane;
-use crate::identity::duplicates::is_taken;
+use crate::identity::duplicates::{is_taken, warn_once};
 use crate::identity::manifest::Joining;
 use crate::identity::single_process;
 use crate::peer::addresses::{any_node_at, peer};
 use crate::peer::messages::{Answer, Identity, Request};
 use crate::peer::request::{ask, try_ask};
+use crate::propagation::functions::current_functions;
+use crate::propagation::topology_changes::{change_topology, change_topology_of};
 use crate::propagation::user_warnings;
 use crate::upgrade::negotiation;
 
@@ -94,7 +96,7 @@ async fn try_once(reconciler: &Reconciler, next: &mut PendingMeet) -> bool {
     let why = match meet(reconciler, address).await {
         Attempt::Done => return false,
         Attempt::Refused(why) => {
-            reconciler.node.warn_once(format!("CLUSTER MEET of {address} was refused: {why}"));
+            warn_once(&reconciler.node, format!("CLUSTER MEET of {address} was refused: {why}"));
             return false;
         }
         Attempt::Again(why) => why,
@@ -181,7 +183,7 @@ async fn resume(reconciler: &Reconciler) {
 async fn continue_join(reconciler: &Reconciler, joining: &Joining, was_asked: bool) -> Attempt {
     let cluster = ClusterId(joining.cluster.0);
     // This returns once the change is applied on this node. Until then the topology is outdated.
-    match reconciler.node.change_topology(vec![Change::Joining { cluster }]).await {
+    match change_topology(&reconciler.node, vec![Change::Joining { cluster }]).await {
         Ok(Ok(_)) => request_admission(reconciler, joining, was_asked).await,
         Ok(Err(Refusal::Retired)) => {
             switch_cluster(reconciler, joining).await;
@@ -256,7 +258,7 @@ fn reset_meanwhile() -> Attempt {
 /// ended the join.
 async fn change_with_retries(reconciler: &Reconciler, joining: &Joining, change: Change) -> bool {
     while is_in_progress(reconciler, joining) {
-        if matches!(reconciler.node.change_topology(vec![change.clone()]).await, Ok(Ok(_))) {
+        if matches!(change_topology(&reconciler.node, vec![change.clone()]).await, Ok(Ok(_))) {
             return true;
         }
         tokio::time::sleep(AGAIN_AFTER).await;
@@ -291,7 +293,7 @@ async fn switch_cluster(reconciler: &Reconciler, joining: &Joining) {
         return;
     }
     *cluster.recovery.admitted_by.lock() = Some(joining.address.clone());
-    let (old, own_functions) = (cluster.meta(), reconciler.node.functions().unwrap_or_default());
+    let (old, own_functions) = (cluster.meta(), current_functions(&reconciler.node).unwrap_or_default());
     let local_users = reconciler.node.config.users();
     let identity =
         Identity { group: joining.cluster, replica: joining.replica, hash_key: [0; 2], initial_voters: Vec::new() };
@@ -378,7 +380,7 @@ async fn admit(node: &ControlPlane, meta: &Meta, payload: &[u8]) -> Answer {
         if topology.node(joiner.node).is_none()
             && let Some(why) = is_taken(node, &topology, joiner.node, &joiner.endpoint).await
         {
-            node.warn_once(why.clone());
+            warn_once(node, why.clone());
             return Answer::Refused(why);
         }
     }
@@ -390,7 +392,7 @@ async fn admit(node: &ControlPlane, meta: &Meta, payload: &[u8]) -> Answer {
         }
         _ => false,
     };
-    let decisions = node.change_topology_of(meta, std::slice::from_ref(&changes)).await;
+    let decisions = change_topology_of(node, meta, std::slice::from_ref(&changes)).await;
     match decisions.and_then(|mut decisions| decisions.pop().ok_or(Undecided)) {
         Ok(Ok(_)) => Answer::Accepted(None),
         Ok(Err(Refusal::AlreadyMember)) if is_repeated_after_recovery() => Answer::Accepted(None),

@@ -12,9 +12,11 @@ use super::health::Health;
 use super::members::{CallerAction, change_members};
 use super::{CheckSchedule, Reconciler, location, report_changes};
 use crate::cluster::Meta;
-use crate::identity::duplicates::is_taken;
+use crate::identity::duplicates::{is_taken, warn_once};
 use crate::identity::single_process;
+use crate::migration::requests::new_migration_id;
 use crate::peer::messages::{FailedNodes, Request};
+use crate::propagation::topology_changes::change_topology;
 use crate::propagation::users;
 
 /// On the leader of the metadata group: sends each new commit index to the other nodes at once, because the node that
@@ -89,11 +91,11 @@ pub(super) async fn reconcile_meta(reconciler: Reconciler, meta: Arc<Meta>) {
         for changes in planned {
             if capacity.admits(&reconciler, &topology, &changes).await {
                 // The topology refuses the plan if something has changed meanwhile. The next check then plans again.
-                let _ = node.change_topology(changes).await;
+                let _ = change_topology(node, changes).await;
             }
         }
-        for changes in next_steps(&topology, node.clock.wall_ms(), &mut || node.new_migration_id()) {
-            let _ = node.change_topology(changes).await;
+        for changes in next_steps(&topology, node.clock.wall_ms(), &mut || new_migration_id(node)) {
+            let _ = change_topology(node, changes).await;
         }
     }
 }
@@ -106,7 +108,7 @@ async fn renew_endpoint(reconciler: &Reconciler, topology: &Topology) {
         return;
     }
     if let Some(why) = is_taken(node, topology, me, &endpoint).await {
-        return node.warn_once(why);
+        return warn_once(node, why);
     }
     // Announce the address BEFORE the change is proposed: the leader of the metadata group must be able to reach this
     // node, and no other process may run as this node.
@@ -131,8 +133,8 @@ async fn maybe_record_recovery(reconciler: &Reconciler, meta: &Meta, topology: &
         let missed = topology.missed_moves(&reconciler.node.local.manifest().logged_slots);
         match topology.reassign(&missed.gained, reconciler.node.clock.wall_ms()) {
             // If this fails, the next check tries again.
-            Ok(moves) => drop(reconciler.node.change_topology([moves, vec![change]].concat()).await),
-            Err(why) => reconciler.node.warn_once(format!("the recovery cannot give slots to their owners: {why}")),
+            Ok(moves) => drop(change_topology(&reconciler.node, [moves, vec![change]].concat()).await),
+            Err(why) => warn_once(&reconciler.node, format!("the recovery cannot give slots to their owners: {why}")),
         }
     }
     is_due

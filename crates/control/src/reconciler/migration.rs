@@ -32,10 +32,13 @@ use topology::{Change, MigrationPhase, MigrationResult, ShardId, SlotMigration, 
 
 use super::throttle::CopyThrottle;
 use super::{POLL_EVERY, Reconciler, report_changes};
+use crate::migration::requests::import_keys;
 use crate::migration::scripts;
+use crate::migration::scripts::load_scripts;
 use crate::peer::addresses::peer;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::extra_time_for;
+use crate::propagation::topology_changes::change_topology;
 use crate::upgrade::negotiation;
 
 /// A proposal that is not applied after this time may be lost, and is repeated.
@@ -255,7 +258,7 @@ impl MigrationDriver {
         let end = Change::EndMigration { id: self.known.id, ending, at_ms: self.reconciler.node.clock.wall_ms() };
         let ended = async {
             // While the metadata group has no majority, closed slots stay closed.
-            while !matches!(self.reconciler.node.change_topology(vec![end.clone()]).await, Ok(Ok(_))) {
+            while !matches!(change_topology(&self.reconciler.node, vec![end.clone()]).await, Ok(Ok(_))) {
                 tokio::time::sleep(AGAIN_AFTER).await;
             }
         };
@@ -491,9 +494,9 @@ impl MigrationDriver {
         let leader = cluster.routes().view()?.leader(self.known.target.shard)?.node;
         if leader == cluster.me() {
             return match request {
-                Request::Import(group, keys) => Some(self.reconciler.node.import(*group, keys).await),
+                Request::Import(group, keys) => Some(import_keys(&self.reconciler.node, *group, keys).await),
                 Request::LoadScripts(group, chunk) => {
-                    Some(self.reconciler.node.load_scripts(*group, chunk.clone()).await)
+                    Some(load_scripts(&self.reconciler.node, *group, chunk.clone()).await)
                 }
                 _ => unreachable!("a migration sends only keys and scripts"),
             };

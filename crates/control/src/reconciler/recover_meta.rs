@@ -13,6 +13,7 @@ use super::superseded::close_meta;
 use crate::not_done::NotDone;
 use crate::peer::messages::Identity;
 use crate::peer::request::ANSWER_WITHIN;
+use crate::propagation::read_barrier::topology_read_barrier;
 
 /// Starts the task that carries out the operator's requests on the raft thread.
 pub(super) fn start(reconciler: &Reconciler) {
@@ -41,7 +42,7 @@ async fn check(reconciler: &Reconciler) -> Result<Identity, NotDone> {
     let meta = cluster.meta().filter(|meta| meta.topology().is_some_and(|topology| cluster.is_current(&topology)));
     let meta = meta.ok_or("The node does not know its cluster yet")?;
     // A follower may still hear a leader that has lost its majority, so only a read barrier proves a working group.
-    if !meta.is_cut_off() && node.topology_read_barrier(ANSWER_WITHIN).await {
+    if !meta.is_cut_off() && topology_read_barrier(node, ANSWER_WITHIN).await {
         return Err("The metadata group has a leader again".into());
     }
     node.network

@@ -13,6 +13,7 @@ use super::superseded::close_replica;
 use super::{POLL_EVERY, Reconciler};
 use crate::identity::manifest::ManifestEntry;
 use crate::peer::messages::Identity;
+use crate::propagation::read_barrier::topology_read_barrier;
 use crate::quarantine::decision;
 
 /// The id under which this node must continue a shard; `None` if it need not, or has already done so.
@@ -29,7 +30,7 @@ pub(super) fn pending_voter(reconciler: &Reconciler, topology: &Topology, shard:
 pub(super) async fn maybe_recover(reconciler: &Reconciler, shard: ShardId) -> io::Result<()> {
     let (node, cluster, group) = (&reconciler.node, reconciler.cluster(), GroupId(shard.0));
     // A node that replays an old topology must not repeat a recovery that is long over.
-    if !node.topology_read_barrier(POLL_EVERY).await {
+    if !topology_read_barrier(node, POLL_EVERY).await {
         return Ok(());
     }
     let Some(topology) = cluster.topology() else { return Ok(()) };

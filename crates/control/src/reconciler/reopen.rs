@@ -33,6 +33,7 @@ use crate::cluster::encode_change;
 use crate::peer::addresses::peer;
 use crate::peer::messages::{Answer, Identity, LogState, ReplicaLog, Request};
 use crate::peer::request::ask;
+use crate::propagation::topology_changes::change_topology;
 use crate::quarantine::decision::{self, QuarantineDecision};
 
 /// The pause between two rounds of requests.
@@ -78,7 +79,7 @@ pub(super) async fn open_or_replace(reconciler: Reconciler, identity: Identity) 
             // refuses the surplus requests.
             while is_held() {
                 let (old, replica) = (ReplicaId(identity.replica.0), ReplicaId(node.random.next_u64()));
-                let _ = node.change_topology(vec![Change::Renew { shard, old, replica }]).await;
+                let _ = change_topology(node, vec![Change::Renew { shard, old, replica }]).await;
                 tokio::time::sleep(AGAIN_AFTER).await;
             }
             Ok(())

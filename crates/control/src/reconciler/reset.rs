@@ -17,6 +17,8 @@ use crate::not_done::NotDone;
 use crate::peer::addresses::peer;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask;
+use crate::propagation::topology_changes::{change_topology, change_topology_by};
+use crate::recovery::requests::is_forgotten;
 
 /// How long the cluster may take to release a node.
 const LEAVE_WITHIN: Duration = Duration::from_secs(10);
@@ -46,7 +48,7 @@ pub async fn reset(node: &Arc<ControlPlane>, hard: bool) -> Result<(), NotDone> 
         _ => return Err("The node is joining another cluster".into()),
     }
     let is_alone = topology.nodes().keys().all(|id| *id == cluster.me());
-    if !is_alone && !node.is_forgotten().await {
+    if !is_alone && !is_forgotten(node).await {
         // The node has just joined, and its topology still predates the join.
         if !cluster.is_current(&topology) {
             return Err("The node is not ready yet".into());
@@ -115,7 +117,7 @@ async fn leave_topology(node: &ControlPlane, cluster: &Cluster) -> Result<(), No
         let topology = cluster.topology().ok_or("The node is not ready yet")?;
         let decision = tokio::select! {
             biased;
-            decision = node.change_topology(vec![Change::Forget { node: me }]) => decision,
+            decision = change_topology(node, vec![Change::Forget { node: me }]) => decision,
             // Once this node's replica of the metadata group is removed, the node receives no further changes, so poll
             // the other nodes too.
             () = becomes_forgotten(node) => return Ok(()),
@@ -131,7 +133,7 @@ async fn leave_topology(node: &ControlPlane, cluster: &Cluster) -> Result<(), No
             other => return Err(other.to_string().into()),
         };
         // The topology refuses these steps if they are already in progress. A later attempt then succeeds.
-        let _ = node.change_topology_by(&first).await;
+        let _ = change_topology_by(node, &first).await;
         tokio::time::sleep(AGAIN_AFTER).await;
     }
 }
@@ -139,7 +141,7 @@ async fn leave_topology(node: &ControlPlane, cluster: &Cluster) -> Result<(), No
 /// Waits until the cluster has forgotten this node.
 async fn becomes_forgotten(node: &ControlPlane) {
     tokio::time::sleep(AGAIN_AFTER).await;
-    while !node.is_forgotten().await {
+    while !is_forgotten(node).await {
         tokio::time::sleep(AGAIN_AFTER).await;
     }
 }
@@ -151,7 +153,7 @@ pub(super) async fn notice_forgotten(reconciler: Reconciler) {
     let node = &reconciler.node;
     loop {
         tokio::time::sleep(NOTICE_EVERY).await;
-        let was_forgotten = !node.is_loaded() && node.is_forgotten().await;
+        let was_forgotten = !node.is_loaded() && is_forgotten(node).await;
         if node.is_loaded() {
             return;
         }

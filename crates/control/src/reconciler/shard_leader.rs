@@ -11,6 +11,7 @@ use super::migration::lost_outcomes;
 use super::{CheckSchedule, Reconciler, report_changes};
 use crate::control_plane::ControlPlane;
 use crate::propagation::functions::FunctionsProposer;
+use crate::propagation::topology_changes::change_topology;
 
 /// While this replica leads its shard: reconciles the members, the fence and the functions with the topology, and
 /// reports the results to the topology. Ends when the replica stops.
@@ -56,7 +57,7 @@ pub(super) async fn reconcile_shard(reconciler: Reconciler, shard: ShardId, repl
             // applied here, and triggers the next check. Each empty change costs an entry, so this happens only once
             // per term.
             Some(CallerAction::TransferLeader { .. }) => {
-                let is_sure = reconciler.node.change_topology(Vec::new()).await.is_ok();
+                let is_sure = change_topology(&reconciler.node, Vec::new()).await.is_ok();
                 caught_up_term = if is_sure { status.term } else { 0 };
             }
             None => (),

@@ -11,7 +11,9 @@ use topology::{NodeId, Shard, ShardId};
 use super::Reconciler;
 use super::leadership::{Announce, HiddenLeaderState, ShardView, decide, leader};
 use crate::failover::promotion;
+use crate::failover::promotion::is_promotable;
 use crate::peer::messages::Request;
+use crate::replicas::leadership::observe_status;
 
 /// Watches the Raft status of a replica's group: updates the state that client connections see, and announces this node
 /// if it leads.
@@ -36,7 +38,12 @@ pub(super) async fn watch(reconciler: Reconciler, shard: ShardId, replica: Arc<R
         if let Some(other) = leader(&now).filter(is_shown) {
             cluster.announced(shard, now.term, other);
         }
-        node.observe(&replica, &now, leader(&now).is_none_or(|leader| is_shown_to_lead(&reconciler, shard, leader)));
+        observe_status(
+            node,
+            &replica,
+            &now,
+            leader(&now).is_none_or(|leader| is_shown_to_lead(&reconciler, shard, leader)),
+        );
         // Unpause clients only AFTER the new leader was observed. Until then they wait for this hidden leader to
         // transfer its leadership.
         if std::mem::take(&mut holds_clients) {
@@ -101,7 +108,7 @@ fn is_shown_to_lead(reconciler: &Reconciler, shard: ShardId, node: NodeId) -> bo
 
 /// The nodes whose home is this shard, except those that must not be promoted.
 fn homes(reconciler: &Reconciler, shard: ShardId) -> Vec<NodeId> {
-    let is_promotable = |home: &NodeId| reconciler.node.is_promotable(raft::GroupId(shard.0), raft::NodeId(home.0));
+    let is_promotable = |home: &NodeId| is_promotable(&reconciler.node, raft::GroupId(shard.0), raft::NodeId(home.0));
     reconciler
         .cluster()
         .topology()

@@ -25,79 +25,75 @@ pub struct LocalCopy {
     pub error: Option<String>,
 }
 
-impl ControlPlane {
-    /// The logs of all replicas in this node's manifest.
-    pub fn copies(&self) -> Vec<LocalCopy> {
-        let Some(manifest) = self.local.loaded_manifest() else { return Vec::new() };
-        let is_superseded = |replica| self.cluster().is_some_and(|cluster| cluster.recovery.is_superseded(replica));
-        let identities = manifest.shards.iter().map(|held| &held.identity).chain(&manifest.meta);
-        identities
-            .map(|identity| {
-                let log = self.log_store.load(identity.group);
-                let log = if is_superseded(identity.replica) { Ok(GroupLog::default()) } else { log };
-                LocalCopy {
-                    group: identity.group,
-                    last: log.as_ref().ok().and_then(|log| log.last),
-                    is_quarantined: log.as_ref().is_ok_and(|log| log.may_be_truncated),
-                    is_withdrawn: log.as_ref().is_ok_and(GroupLog::is_withdrawn),
-                    error: log.err().map(|why| why.to_string()),
-                }
-            })
-            .collect()
-    }
-
-    /// Finds the migrations that this node's topology has missed.
-    ///
-    /// # Errors
-    /// If this node cannot give the slots to their owners.
-    pub fn compare_slots(&self, replicas: &[LoggedSlots]) -> Result<MissedMoves, NotDone> {
-        let cluster = self.cluster().ok_or("The node is none of a cluster")?;
-        let topology = cluster.topology().ok_or("The node does not know its cluster yet")?;
-        let missed = topology.missed_moves(replicas);
-        topology.reassign(&missed.gained, 0).map_err(|why| {
-            format!("Its copy of the metadata is too old for the shards ({why}): use `recover --output` and `restore`")
-        })?;
-        Ok(missed)
-    }
-
-    /// Makes this node's replica the only voter of the metadata group, and gives the slots to their owners according to
-    /// `replicas`. Returns the group's new generation, which the topology has a moment later.
-    ///
-    /// # Errors
-    /// If this node cannot take that role. Nothing has changed then.
-    pub async fn recover_metadata(&self, mut replicas: Vec<LoggedSlots>) -> Result<u64, NotDone> {
-        let cluster = self.cluster().ok_or("The node is none of a cluster")?;
-        // Most replicas of a shard agree, and the manifest has a limit.
-        replicas.sort_by_key(|logged| (logged.shard, logged.fence.version));
-        replicas.dedup();
-        let (request, done) = oneshot::channel();
-        cluster.recovery.meta_requests.try_send((replicas, request)).map_err(|_| "Another recovery is running")?;
-        done.await.unwrap_or_else(|_| Err("The node is stopping".into()))
-    }
-
-    /// Whether the cluster has forgotten this node, according to the leader of the metadata group. The node must ask,
-    /// because it is not notified.
-    pub async fn is_forgotten(&self) -> bool {
-        let meta = self.cluster().and_then(|cluster| cluster.meta());
-        let Some((meta, transport)) = meta.zip(self.transport()) else { return false };
-        let mut answers = ask_all(transport, &self.other_nodes(), &Request::Knows(meta.id(), self.id()), ANSWER_WITHIN);
-        while let Some(answer) = answers.next().await {
-            match answer {
-                Some(Answer::Accepted(_)) => return false,
-                Some(Answer::Refused(_)) => return true,
-                _ => (),
+/// The logs of all replicas in this node's manifest.
+pub fn local_copies(node: &ControlPlane) -> Vec<LocalCopy> {
+    let Some(manifest) = node.local.loaded_manifest() else { return Vec::new() };
+    let is_superseded = |replica| node.cluster().is_some_and(|cluster| cluster.recovery.is_superseded(replica));
+    let identities = manifest.shards.iter().map(|held| &held.identity).chain(&manifest.meta);
+    identities
+        .map(|identity| {
+            let log = node.log_store.load(identity.group);
+            let log = if is_superseded(identity.replica) { Ok(GroupLog::default()) } else { log };
+            LocalCopy {
+                group: identity.group,
+                last: log.as_ref().ok().and_then(|log| log.last),
+                is_quarantined: log.as_ref().is_ok_and(|log| log.may_be_truncated),
+                is_withdrawn: log.as_ref().is_ok_and(GroupLog::is_withdrawn),
+                error: log.err().map(|why| why.to_string()),
             }
-        }
-        false
-    }
+        })
+        .collect()
+}
 
-    /// Answers [`Request::Recoveries`].
-    pub(crate) fn answer_recoveries(&self, of: GroupId, asker: NodeId) -> Answer {
-        let known = self
-            .cluster()
-            .and_then(|cluster| cluster.topology().or_else(|| cluster.recovery.last_topology.lock().clone()));
-        let known = known.filter(|topology| topology.cluster().0 == of.0);
-        known
-            .map_or(Answer::NotNow, |topology| Answer::Recoveries(Recoveries::of(&topology, topology::NodeId(asker.0))))
+/// Finds the migrations that this node's topology has missed.
+///
+/// # Errors
+/// If this node cannot give the slots to their owners.
+pub fn compare_slots(node: &ControlPlane, replicas: &[LoggedSlots]) -> Result<MissedMoves, NotDone> {
+    let cluster = node.cluster().ok_or("The node is none of a cluster")?;
+    let topology = cluster.topology().ok_or("The node does not know its cluster yet")?;
+    let missed = topology.missed_moves(replicas);
+    topology.reassign(&missed.gained, 0).map_err(|why| {
+        format!("Its copy of the metadata is too old for the shards ({why}): use `recover --output` and `restore`")
+    })?;
+    Ok(missed)
+}
+
+/// Makes this node's replica the only voter of the metadata group, and gives the slots to their owners according to
+/// `replicas`. Returns the group's new generation, which the topology has a moment later.
+///
+/// # Errors
+/// If this node cannot take that role. Nothing has changed then.
+pub async fn recover_metadata(node: &ControlPlane, mut replicas: Vec<LoggedSlots>) -> Result<u64, NotDone> {
+    let cluster = node.cluster().ok_or("The node is none of a cluster")?;
+    // Most replicas of a shard agree, and the manifest has a limit.
+    replicas.sort_by_key(|logged| (logged.shard, logged.fence.version));
+    replicas.dedup();
+    let (request, done) = oneshot::channel();
+    cluster.recovery.meta_requests.try_send((replicas, request)).map_err(|_| "Another recovery is running")?;
+    done.await.unwrap_or_else(|_| Err("The node is stopping".into()))
+}
+
+/// Whether the cluster has forgotten this node, according to the leader of the metadata group. The node must ask,
+/// because it is not notified.
+pub async fn is_forgotten(node: &ControlPlane) -> bool {
+    let meta = node.cluster().and_then(|cluster| cluster.meta());
+    let Some((meta, transport)) = meta.zip(node.transport()) else { return false };
+    let mut answers = ask_all(transport, &node.other_nodes(), &Request::Knows(meta.id(), node.id()), ANSWER_WITHIN);
+    while let Some(answer) = answers.next().await {
+        match answer {
+            Some(Answer::Accepted(_)) => return false,
+            Some(Answer::Refused(_)) => return true,
+            _ => (),
+        }
     }
+    false
+}
+
+/// Answers [`Request::Recoveries`].
+pub(crate) fn answer_recoveries(node: &ControlPlane, of: GroupId, asker: NodeId) -> Answer {
+    let known =
+        node.cluster().and_then(|cluster| cluster.topology().or_else(|| cluster.recovery.last_topology.lock().clone()));
+    let known = known.filter(|topology| topology.cluster().0 == of.0);
+    known.map_or(Answer::NotNow, |topology| Answer::Recoveries(Recoveries::of(&topology, topology::NodeId(asker.0))))
 }

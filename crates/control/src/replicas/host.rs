@@ -7,6 +7,7 @@ use raft::{GroupId, Member};
 use shard::{Replica, ReplicaHost};
 
 use crate::control_plane::ControlPlane;
+use crate::failover::promotion::is_promotable;
 
 impl ReplicaHost for ControlPlane {
     type Clock = DynClock;
@@ -36,11 +37,11 @@ impl ReplicaHost for ControlPlane {
     }
 
     fn is_visible(&self, group: GroupId, member: &Member) -> bool {
-        self.is_visible(group, member) && self.is_promotable(group, member.node)
+        self.is_visible(group, member) && is_promotable(self, group, member.node)
     }
 
     fn may_serve(&self, group: GroupId, member: &Member) -> bool {
-        !member.is_vote_only && self.is_promotable(group, member.node)
+        !member.is_vote_only && is_promotable(self, group, member.node)
     }
 
     fn check_memory(&self) {

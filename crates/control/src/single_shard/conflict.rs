@@ -58,7 +58,7 @@ enum Standing {
 
 /// Whether this server is superseded, and the rival that it has last heard of.
 #[derive(Default)]
-pub(super) struct Conflicts {
+pub(crate) struct Conflicts {
     standing: Mutex<Standing>,
     /// Mirrors `standing`, because every command asks.
     is_superseded: AtomicBool,
@@ -86,7 +86,7 @@ impl Conflicts {
         !self.is_superseded.swap(true, Ordering::AcqRel)
     }
 
-    pub(super) fn superseding(&self) -> Option<Rival> {
+    pub(crate) fn superseding(&self) -> Option<Rival> {
         match &*self.is_superseded.load(Ordering::Acquire).then(|| self.standing.lock())? {
             Standing::Superseded(rival) => Some(rival.clone()),
             Standing::Serving | Standing::Chosen => None,

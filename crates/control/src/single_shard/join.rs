@@ -34,116 +34,92 @@ const ASK_AGAIN_EVERY: Duration = Duration::from_secs(2);
 /// The most known addresses that are asked in one round. Redirections to a leader may add as many again.
 const ASKS_MAX: usize = 16;
 
-impl ControlPlane {
-    /// Whether this server uses peering: it finds its peers without `initial-members`.
-    pub fn is_peered(&self) -> bool {
-        self.local.manifest().peering.is_some()
-    }
+/// Whether this server has not opened its group yet, and its directory is a copy.
+pub fn starts_on_copy(node: &ControlPlane) -> bool {
+    node.local.identity().is_some_and(|identity| node.quarantine.acknowledged.is_copied(identity.group))
+}
 
-    /// Whether this server has not opened its group yet, and its directory is a copy.
-    pub fn starts_on_copy(&self) -> bool {
-        self.local.identity().is_some_and(|identity| self.quarantine.acknowledged.is_copied(identity.group))
-    }
+fn open_port(node: &ControlPlane) -> io::Result<()> {
+    let port = node.config.current().on_demand_peer_port();
+    let too_high = || io::Error::other("port + 10000 exceeds 65535, so there is no port for other servers");
+    let shard = node.single_shard().ok_or_else(|| io::Error::other("it has no shard of its own"))?;
+    (shard.open_port)(port.ok_or_else(too_high)?)
+}
 
-    /// Builds this node's Raft member with the given replica id. `None` unless the node uses peering.
-    pub(crate) fn peering_member(&self, replica: ReplicaId) -> Option<Member> {
-        let peering = self.local.manifest().peering?;
-        let settings = self.config.current();
-        let host = if settings.cluster_announce_ip.is_empty() { &peering.host } else { &settings.cluster_announce_ip };
-        let peer_address = hostport::join(host, settings.on_demand_peer_port()?);
-        let client_address = match peering.is_vote_only {
-            true => peer_address.clone(),
-            false => {
-                let announced = &settings.replication;
-                let port = if announced.announce_port == 0 { settings.client_port() } else { announced.announce_port };
-                hostport::join(announced.announced_host().unwrap_or(host), port)
-            }
-        };
-        Some(Member { replica, node: self.id(), peer_address, client_address, is_vote_only: peering.is_vote_only })
+/// Opens the peer port until the next start. `host` is the host at which the asking server has reached this one.
+///
+/// # Errors
+/// The reason why this server cannot accept peers.
+pub fn listen_to_peers(node: &ControlPlane, host: &str) -> Result<(), NotDone> {
+    let settings = node.config.current();
+    if node.cluster().is_some() {
+        return Err("it is a node of a cluster: CLUSTER REPLICATE makes replicas there".into());
     }
+    if !is_loopback(host) && settings.peer_secret().is_empty() && !settings.encrypts_peers() {
+        return Err("servers on different machines need the same masterauth, which this one does not have".into());
+    }
+    if node.process.member_index.is_none() {
+        open_port(node)?;
+    }
+    Ok(())
+}
 
-    fn open_port(&self) -> io::Result<()> {
-        let port = self.config.current().on_demand_peer_port();
-        let too_high = || io::Error::other("port + 10000 exceeds 65535, so there is no port for other servers");
-        let shard = self.single_shard().ok_or_else(|| io::Error::other("it has no shard of its own"))?;
-        (shard.open_port)(port.ok_or_else(too_high)?)
+/// Lets other servers join this server's shard, and returns this server's peer address. `host` is the host at which
+/// the asking server has reached this one.
+///
+/// # Errors
+/// The reason why this server cannot accept peers.
+pub fn invite_peers(node: &ControlPlane, host: &str) -> Result<String, NotDone> {
+    if let Some(rival) = node.superseded_by() {
+        return Err(format!("it serves no data, because {rival}").into());
     }
+    listen_to_peers(node, host)?;
+    if node.process.member_index.is_some() {
+        return Ok(node.home().group().ok_or("it is not ready yet")?.me().peer_address.clone());
+    }
+    let known = node.local.manifest().peering;
+    // Replace a stored loopback host with a non-loopback one, which servers on this machine can reach too.
+    if known.is_none_or(|known| is_loopback(&known.host) && !is_loopback(host)) {
+        let peering =
+            Peering { host: host.to_owned(), is_vote_only: false, join_addresses: Vec::new(), abandoned: None };
+        node.local.change_manifest(|manifest| manifest.peering = Some(peering))?;
+        tracing::info!("this server accepts peers: they reach it on its peer port");
+    }
+    let local = node.peering_member(ReplicaId(0));
+    Ok(local.ok_or("it does not know its own address")?.peer_address)
+}
 
-    /// Opens the peer port until the next start. `host` is the host at which the asking server has reached this one.
-    ///
-    /// # Errors
-    /// The reason why this server cannot accept peers.
-    pub fn listen_to_peers(&self, host: &str) -> Result<(), NotDone> {
-        let settings = self.config.current();
-        if self.cluster().is_some() {
-            return Err("it is a node of a cluster: CLUSTER REPLICATE makes replicas there".into());
-        }
-        if !is_loopback(host) && settings.peer_secret().is_empty() && !settings.encrypts_peers() {
-            return Err("servers on different machines need the same masterauth, which this one does not have".into());
-        }
-        if self.process.member_index.is_none() {
-            self.open_port()?;
-        }
-        Ok(())
+/// Whether the server at this peer address belongs to a different shard than this server. `None` if that is
+/// unknown.
+pub async fn has_other_shard(node: &ControlPlane, peer: &str) -> Option<bool> {
+    match ask(node.transport()?, &any_node_at(peer), &Request::Probe).await? {
+        Answer::Node { group, .. } => Some(group? != node.local.identity()?.group),
+        _ => None,
     }
+}
 
-    /// Lets other servers join this server's shard, and returns this server's peer address. `host` is the host at which
-    /// the asking server has reached this one.
-    ///
-    /// # Errors
-    /// The reason why this server cannot accept peers.
-    pub fn invite(&self, host: &str) -> Result<String, NotDone> {
-        if let Some(rival) = self.superseded_by() {
-            return Err(format!("it serves no data, because {rival}").into());
-        }
-        self.listen_to_peers(host)?;
-        if self.process.member_index.is_some() {
-            return Ok(self.home().group().ok_or("it is not ready yet")?.me().peer_address.clone());
-        }
-        let known = self.local.manifest().peering;
-        // Replace a stored loopback host with a non-loopback one, which servers on this machine can reach too.
-        if known.is_none_or(|known| is_loopback(&known.host) && !is_loopback(host)) {
-            let peering =
-                Peering { host: host.to_owned(), is_vote_only: false, join_addresses: Vec::new(), abandoned: None };
-            self.local.change_manifest(|manifest| manifest.peering = Some(peering))?;
-            tracing::info!("this server accepts peers: they reach it on its peer port");
-        }
-        let local = self.peering_member(ReplicaId(0));
-        Ok(local.ok_or("it does not know its own address")?.peer_address)
+/// Abandons this server's data in order to join the shard of the server at the address `peer`. The node must
+/// restart afterwards. `host`: where the other servers reach this one.
+///
+/// # Errors
+/// If the other server cannot be reached. Then nothing has changed.
+pub async fn leave_and_join(node: &ControlPlane, peer: String, host: String) -> Result<(), NotDone> {
+    open_port(node)?;
+    let transport = node.transport().ok_or("this server is not ready yet")?;
+    if !matches!(ask(transport, &any_node_at(&peer), &Request::Probe).await, Some(Answer::Node { .. })) {
+        return Err(format!(
+            "its port for other servers, {peer}, does not answer: open it, and give both the same masterauth"
+        )
+        .into());
     }
-
-    /// Whether the server at this peer address belongs to a different shard than this server. `None` if that is
-    /// unknown.
-    pub async fn has_other_shard(&self, peer: &str) -> Option<bool> {
-        match ask(self.transport()?, &any_node_at(peer), &Request::Probe).await? {
-            Answer::Node { group, .. } => Some(group? != self.local.identity()?.group),
-            _ => None,
-        }
-    }
-
-    /// Abandons this server's data in order to join the shard of the server at the address `peer`. The node must
-    /// restart afterwards. `host`: where the other servers reach this one.
-    ///
-    /// # Errors
-    /// If the other server cannot be reached. Then nothing has changed.
-    pub async fn leave_and_join(&self, peer: String, host: String) -> Result<(), NotDone> {
-        self.open_port()?;
-        let transport = self.transport().ok_or("this server is not ready yet")?;
-        if !matches!(ask(transport, &any_node_at(&peer), &Request::Probe).await, Some(Answer::Node { .. })) {
-            return Err(format!(
-                "its port for other servers, {peer}, does not answer: open it, and give both the same masterauth"
-            )
-            .into());
-        }
-        let abandoned = self.local.identity().map(|identity| identity.group);
-        let peering = Peering { host, is_vote_only: false, join_addresses: vec![peer], abandoned };
-        // After this change clients can no longer write here, and the restarted process deletes the log.
-        self.local.change_manifest(|manifest| {
-            manifest.shards.clear();
-            manifest.peering = Some(peering);
-        })?;
-        Ok(())
-    }
+    let abandoned = node.local.identity().map(|identity| identity.group);
+    let peering = Peering { host, is_vote_only: false, join_addresses: vec![peer], abandoned };
+    // After this change clients can no longer write here, and the restarted process deletes the log.
+    node.local.change_manifest(|manifest| {
+        manifest.shards.clear();
+        manifest.peering = Some(peering);
+    })?;
+    Ok(())
 }
 
 fn is_loopback(host: &str) -> bool {
@@ -165,7 +141,7 @@ pub(crate) async fn begin(node: &ControlPlane, store: &DynLogStore, first: Optio
         store.submit_and_wait(group, LogChange::Forget).await?;
         node.local.change_manifest(|local| local.peering.iter_mut().for_each(|peering| peering.abandoned = None))?;
     }
-    node.open_port()
+    open_port(node)
 }
 
 /// Asks for admission until a group admits this node. Stores the identity of the new replica in the manifest, and

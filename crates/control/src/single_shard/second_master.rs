@@ -26,38 +26,31 @@ const FOUND_WITHIN_NS: u64 = 1_000_000_000;
 /// How often a recovered server looks for other survivors.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
-impl ControlPlane {
-    /// The server that has superseded this one, if any. A superseded server serves no data.
-    pub fn superseded_by(&self) -> Option<Rival> {
-        self.single_shard()?.conflicts.superseding()
+/// Whether this server has just started empty, and may be a master whose replicas have not reached it yet. Replicas
+/// on other machines need a secret or TLS, so a server with neither serves at once.
+pub fn may_have_lost_directory(node: &ControlPlane) -> bool {
+    let is_recent = |at_ns: &u64| node.clock.monotonic_ns().saturating_sub(*at_ns) < FOUND_WITHIN_NS;
+    node.single_shard().and_then(|shard| shard.bootstrapped_ns.get()).is_some_and(is_recent) && {
+        let settings = node.config.current();
+        !settings.peer_secret().is_empty() || settings.encrypts_peers()
     }
+}
 
-    /// Whether this server has just started empty, and may be a master whose replicas have not reached it yet. Replicas
-    /// on other machines need a secret or TLS, so a server with neither serves at once.
-    pub fn may_have_lost_directory(&self) -> bool {
-        let is_recent = |at_ns: &u64| self.clock.monotonic_ns().saturating_sub(*at_ns) < FOUND_WITHIN_NS;
-        self.single_shard().and_then(|shard| shard.bootstrapped_ns.get()).is_some_and(is_recent) && {
-            let settings = self.config.current();
-            !settings.peer_secret().is_empty() || settings.encrypts_peers()
-        }
-    }
+/// The server with other data, if this server has just heard of one.
+pub fn recent_rival(node: &ControlPlane) -> Option<Rival> {
+    node.single_shard()?.conflicts.recent(node.clock.monotonic_ns())
+}
 
-    /// The server with other data, if this server has just heard of one.
-    pub fn rival(&self) -> Option<Rival> {
-        self.single_shard()?.conflicts.recent(self.clock.monotonic_ns())
-    }
+/// Serves data again. No other server can supersede this one until its next start.
+pub fn ignore_other_master(node: &ControlPlane) {
+    node.single_shard().iter().for_each(|shard| shard.conflicts.ignore());
+    store_superseded(node, None);
+}
 
-    /// Serves data again. No other server can supersede this one until its next start.
-    pub fn ignore_other_master(&self) {
-        self.single_shard().iter().for_each(|shard| shard.conflicts.ignore());
-        store_superseded(self, None);
-    }
-
-    /// Tells the server at a member's address that this server has the shard's data, if it leads another group. Returns
-    /// whether that server has answered.
-    pub async fn notify_second_master(&self, member: &Member) -> bool {
-        notify(self, &any_node_at(&member.peer_address), Some(member)).await
-    }
+/// Tells the server at a member's address that this server has the shard's data, if it leads another group. Returns
+/// whether that server has answered.
+pub async fn notify_second_master(node: &ControlPlane, member: &Member) -> bool {
+    notify(node, &any_node_at(&member.peer_address), Some(member)).await
 }
 
 async fn notify(node: &ControlPlane, peer: &PeerAddress, member: Option<&Member>) -> bool {

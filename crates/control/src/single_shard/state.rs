@@ -23,7 +23,7 @@ pub(crate) struct SingleShard {
     pub(crate) group: Arc<OnceLock<GroupId>>,
     /// On the leader: the servers that are expected to join or to leave.
     pub(super) voter_set: Mutex<VoterSet>,
-    pub(super) conflicts: Conflicts,
+    pub(crate) conflicts: Conflicts,
     /// When this process has bootstrapped a group of its own, by the monotonic clock.
     pub(super) bootstrapped_ns: OnceLock<u64>,
     pub(super) open_port: OpenPort,

@@ -15,6 +15,7 @@ use topology::{MemberStep, Members, Standing, next_step};
 
 use crate::control_plane::ControlPlane;
 use crate::failover::state::HEARD_WITHIN_MS;
+use crate::failover::successor::choose_successor;
 use crate::identity::single_process;
 use crate::not_done::NotDone;
 use crate::single_shard::state::VoterSet;
@@ -101,10 +102,10 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
         tokio::select! {
             biased;
             () = tokio::time::sleep(if has_even_votes { POLL_WHILE_EVEN_EVERY } else { POLL_EVERY }) => (),
-            _ = status.wait_for(is_even), if !has_even_votes && node.chooses_voters() => (),
+            _ = status.wait_for(is_even), if !has_even_votes && chooses_voters(&node) => (),
         }
         let now = status.borrow_and_update().clone();
-        has_even_votes = is_even(&now) && node.chooses_voters();
+        has_even_votes = is_even(&now) && chooses_voters(&node);
         if now.stopped.is_some() || status.has_changed().is_err() {
             return;
         }
@@ -128,7 +129,7 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
             report("adding the address of this server", group.set_member(local)).await;
             continue;
         }
-        if !leads || !node.chooses_voters() {
+        if !leads || !chooses_voters(&node) {
             continue;
         }
         if local.is_vote_only {
@@ -136,7 +137,7 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
             // check tries again.
             let home = node.home();
             let is_server = |member: &Member| !member.is_vote_only && now.voters.contains_key(&member.replica);
-            if let Some(to) = node.successor(&home, is_server) {
+            if let Some(to) = choose_successor(&node, &home, is_server) {
                 home.transfer_leadership(|member| member.replica == to).await;
             }
             continue;
@@ -151,7 +152,7 @@ async fn take_step(node: &ControlPlane, group: &Group, status: &Status, local: M
     if status.is_joint() && !status.next_voters.contains(&local.replica) {
         // The leader that began the change has failed. Only one of the new voters can finish it.
         let home = node.home();
-        if let Some(to) = node.successor(&home, |member| status.next_voters.contains(&member.replica)) {
+        if let Some(to) = choose_successor(node, &home, |member| status.next_voters.contains(&member.replica)) {
             home.transfer_leadership(|member| member.replica == to).await;
         }
         return;
@@ -225,7 +226,7 @@ pub(crate) async fn grant_vote(node: &ControlPlane, led: &Replica, to: ReplicaId
     }
     // As a voter the member will be needed for commits, so it must be responsive now.
     let answers = group.heard_ms_ago().get(&to).is_some_and(|ms| *ms <= HEARD_WITHIN_MS);
-    if !node.chooses_voters() || !answers || !status.caught_up.contains(&to) {
+    if !chooses_voters(node) || !answers || !status.caught_up.contains(&to) {
         return Err("The replica does not vote: it has not caught up yet".into());
     }
     if status.voters.len().is_multiple_of(2) || status.is_joint() {
@@ -243,45 +244,43 @@ pub(crate) async fn grant_vote(node: &ControlPlane, led: &Replica, to: ReplicaId
     done.ok_or_else(|| "The replica did not get a vote in time, ask again".into())
 }
 
-impl ControlPlane {
-    /// Whether this module chooses the voters. A shard of `initial-members` keeps them until it gets other members.
-    pub fn chooses_voters(&self) -> bool {
-        let Some(shard) = self.single_shard() else { return false };
-        let has_changed = || {
-            let (settings, status) = (self.config.current(), self.home().status());
-            let is_listed = |member: &Member| {
-                let mut listed = settings.initial_members.iter();
-                listed.any(|listed| hostport::join_bare(&listed.host, listed.port) == member.client_address)
-            };
-            let voter_set = shard.voter_set.lock();
-            !voter_set.applicants.is_empty()
-                || !voter_set.leaving.is_empty()
-                || !status.voters.values().chain(status.learners.values()).all(is_listed)
+/// Whether this module chooses the voters. A shard of `initial-members` keeps them until it gets other members.
+pub fn chooses_voters(node: &ControlPlane) -> bool {
+    let Some(shard) = node.single_shard() else { return false };
+    let has_changed = || {
+        let (settings, status) = (node.config.current(), node.home().status());
+        let is_listed = |member: &Member| {
+            let mut listed = settings.initial_members.iter();
+            listed.any(|listed| hostport::join_bare(&listed.host, listed.port) == member.client_address)
         };
-        self.is_peered() || self.process.member_index.is_some() && has_changed()
-    }
+        let voter_set = shard.voter_set.lock();
+        !voter_set.applicants.is_empty()
+            || !voter_set.leaving.is_empty()
+            || !status.voters.values().chain(status.learners.values()).all(is_listed)
+    };
+    node.is_peered() || node.process.member_index.is_some() && has_changed()
+}
 
-    /// On the leader: has a server removed from the shard. Returns whether it is gone.
-    pub fn remove_server(&self, node: raft::NodeId) -> bool {
-        let status = self.home().status();
-        let is_member = status.voters.values().chain(status.learners.values()).any(|member| member.node == node);
-        if is_member
-            && status.leads()
-            && let Some(shard) = self.single_shard()
-        {
-            shard.voter_set.lock().leaving.insert(node);
-        }
-        !is_member && status.is_membership_committed
+/// On the leader: has a server removed from the shard. Returns whether it is gone.
+pub fn remove_server(control: &ControlPlane, node: raft::NodeId) -> bool {
+    let status = control.home().status();
+    let is_member = status.voters.values().chain(status.learners.values()).any(|member| member.node == node);
+    if is_member
+        && status.leads()
+        && let Some(shard) = control.single_shard()
+    {
+        shard.voter_set.lock().leaving.insert(node);
     }
+    !is_member && status.is_membership_committed
+}
 
-    /// Waits briefly until the temporary extra voter of a promotion is removed. After that the previous leader may
-    /// stop.
-    pub async fn until_voters_are_odd(&self) {
-        if self.chooses_voters() {
-            let mut status = self.home().watch_status();
-            let is_odd = |status: &Status| status.voters.is_empty() || !status.voters.len().is_multiple_of(2);
-            drop(tokio::time::timeout(ODD_WITHIN, status.wait_for(is_odd)).await);
-        }
+/// Waits briefly until the temporary extra voter of a promotion is removed. After that the previous leader may
+/// stop.
+pub async fn until_voters_are_odd(node: &ControlPlane) {
+    if chooses_voters(node) {
+        let mut status = node.home().watch_status();
+        let is_odd = |status: &Status| status.voters.is_empty() || !status.voters.len().is_multiple_of(2);
+        drop(tokio::time::timeout(ODD_WITHIN, status.wait_for(is_odd)).await);
     }
 }
 

@@ -36,11 +36,9 @@ pub(crate) fn local_formats(node: &ControlPlane) -> NodeFormats {
     node.network.formats.answer(node.config.current().hold_formats)
 }
 
-impl ControlPlane {
-    /// Asks the other nodes which formats they read, so that a leader on this node knows which formats it may write.
-    pub async fn agree_on_formats(&self, replica: &Replica) {
-        agree_now(self, replica).await;
-    }
+/// Asks the other nodes which formats they read, so that a leader on this node knows which formats it may write.
+pub async fn agree_on_formats(node: &ControlPlane, replica: &Replica) {
+    agree_now(node, replica).await;
 }
 
 /// Runs one round of requests, and updates the formats that the groups and the log store may write. Returns the pause

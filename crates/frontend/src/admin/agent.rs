@@ -81,11 +81,13 @@ async fn answer(node: &Arc<Service>, jobs: &Jobs, question: Question) -> Vec<u8>
         Question::Lead if control.cluster().is_some() => {
             encode(control::request_leadership(control, false).await.map_err(error_line))
         }
-        Question::Lead => encode(control.take_leadership().await.map_err(error_line)),
+        Question::Lead => encode(control::take_leadership(control).await.map_err(error_line)),
         Question::Restart => encode(restart(node, jobs, Restart::Upgraded)),
         Question::Resync => encode(resync(node, jobs).await),
         Question::Check(request) => encode_ok(check::of_led_shards(node, &request)),
-        Question::RemoveServer(id) => encode_ok(raft::NodeId::parse(&id).is_some_and(|id| control.remove_server(id))),
+        Question::RemoveServer(id) => {
+            encode_ok(raft::NodeId::parse(&id).is_some_and(|id| control::remove_server(control, id)))
+        }
         Question::CheckRestart => encode(check_restart(jobs)),
         Question::Recover => encode(restart(node, jobs, Restart::Recovered)),
         Question::RecoverMetadata => encode(slot_owners::recover_metadata(node, &[]).await),
@@ -142,8 +144,8 @@ async fn set(node: &Service, request: SetRequest) -> CallResult<()> {
     if request.dry_run {
         return Ok(());
     }
-    node.control.set_by_leader(&node.control.home(), plan.named_of_shard()).await.map_err(error_line)?;
-    node.control.replace_shared_settings(&plan);
+    control::set_by_leader(&node.control, &node.control.home(), plan.named_of_shard()).await.map_err(error_line)?;
+    control::replace_shared_settings(&node.control, &plan);
     node.change_settings(&plan);
     if request.save { node.config.rewrite_file().map_err(|why| ErrorLine::new(why.to_string())) } else { Ok(()) }
 }

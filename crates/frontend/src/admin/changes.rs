@@ -42,15 +42,15 @@ pub(super) async fn change(node: &Service, changes: Vec<Change>, dry_run: bool) 
     next.apply_all(&changes).map_err(refused)?;
     if !dry_run {
         let undecided = |_| "UNCERTAIN Too few nodes answer to decide on this: it may or may not be done later";
-        node.control.change_topology(changes).await.map_err(undecided)?.map_err(refused)?;
-        node.control.until_routes_are_current().await;
+        control::change_topology(&node.control, changes).await.map_err(undecided)?.map_err(refused)?;
+        control::until_routes_are_current(&node.control).await;
     }
     Ok(next)
 }
 
 fn begin(node: &Service, kind: OperationKind, about: NodeId, force: bool) -> Change {
     Change::BeginOperation {
-        id: node.control.new_migration_id(),
+        id: control::new_migration_id(&node.control),
         kind,
         node: about,
         force,
@@ -87,7 +87,7 @@ async fn admit_node(node: &Service, address: &str, dry_run: bool) -> CallResult<
     let port = hostport::port(address).and_then(|port| port.checked_add(PEER_PORT_OFFSET));
     let port = port.ok_or_else(|| ErrorLine::err(format!("'{address}' is no address of a node: write HOST:PORT")))?;
     let meet = Meet::at(hostport::host(address), port);
-    let (id, count) = node.control.inspect_node(&meet).await.ok_or_else(|| {
+    let (id, count) = control::inspect_node(&node.control, &meet).await.ok_or_else(|| {
         ErrorLine::err(format!("No node answers at {address}: start it with cluster-enabled yes and this cluster's secret, and open port {port}"))
     })?;
     let is_member = || topology(node).is_ok_and(|known| known.node(id).is_some());
@@ -109,7 +109,7 @@ async fn admit_node(node: &Service, address: &str, dry_run: bool) -> CallResult<
         }
         tokio::time::sleep(POLL_EVERY).await;
     }
-    node.control.until_routes_are_current().await;
+    control::until_routes_are_current(&node.control).await;
     Ok(id)
 }
 
@@ -223,7 +223,7 @@ pub(crate) async fn move_slots(node: &Service, request: MoveSlotsRequest) -> Cal
     for (&shard, owner) in
         known.shards().iter().filter(|(id, owner)| **id != target.shard && owner.slots.overlaps(&requested))
     {
-        let (mut slots, id) = (requested.clone(), node.control.new_migration_id());
+        let (mut slots, id) = (requested.clone(), control::new_migration_id(&node.control));
         slots.intersect_with(&owner.slots);
         let source = MigrationSide { shard, node: owner.leader.ok_or("ERR A shard has no leader: ask again")?.node };
         outcome.steps.push(described(&known, &slots, source, target));
@@ -240,7 +240,7 @@ pub(crate) async fn move_slots(node: &Service, request: MoveSlotsRequest) -> Cal
     if changes.is_empty() {
         refuse_stale(&cluster)?;
     } else {
-        node.control.check_migrations(&changes).await.map_err(error_line)?;
+        control::check_migrations(&node.control, &changes).await.map_err(error_line)?;
         change(node, changes, request.dry_run).await?;
     }
     Ok(outcome)
@@ -265,7 +265,7 @@ pub(crate) async fn rebalance(node: &Service, dry_run: bool) -> CallResult {
     let id = match running(&known) {
         None => {
             for (slots, source, target) in &migrations {
-                node.control.check_migration(slots, source.shard, target.shard).await.map_err(error_line)?;
+                control::check_migration(&node.control, slots, source.shard, target.shard).await.map_err(error_line)?;
             }
             let beginning = begin(node, OperationKind::Rebalance, NodeId(node.control.id().0), false);
             running(&change(node, vec![beginning], dry_run).await?)

@@ -52,7 +52,7 @@ pub(super) fn of_led_shards(node: &Service, request: &CheckRequest) -> CheckResu
             replicas: u32::try_from(status.voters.len() + status.learners.len()).unwrap_or(u32::MAX),
             ..ShardCheck::default()
         };
-        match node.control.request_check(replica, after) {
+        match control::request_check(&node.control, replica, after) {
             Ok(Some(report)) => {
                 check.is_done = report.is_done;
                 check.done_keys = if report.is_done { check.total_keys } else { report.progress.done_keys };

@@ -105,7 +105,7 @@ fn of_rival(node: &Service) -> Option<Problem> {
         let text = format!("serves no data, because {rival}");
         return Some(Problem { is_outage: true, ..problem("leader", text, &advice) });
     }
-    let Rival { address, member, role } = node.control.rival()?;
+    let Rival { address, member, role } = control::recent_rival(&node.control)?;
     let (text, advice) = match (node.control.home().leads(), role) {
         (true, RivalRole::Master) => (
             format!("and {address} are both masters, with different data"),
@@ -208,7 +208,7 @@ pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
             "renew it; `INFO tls` shows which one",
         )
     });
-    let unverified = node.control.skipped_trial().map(|why| {
+    let unverified = control::skipped_trial(&node.control).map(|why| {
         let text = format!("the last check has not verified that raft/db opens, because {why}");
         warning(admin_api::CHECK_DIRECTIVE, text, "restart only one such node at a time")
     });

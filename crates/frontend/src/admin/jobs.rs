@@ -95,7 +95,8 @@ impl Jobs {
         if let Some(other) = self.all.borrow().iter().find(|job| job.record.kind == kind && !job.record.is_over()) {
             return Err(refused(topology::Refusal::OperationRuns(other.record.id)));
         }
-        let (id, me, at_ms) = (node.control.new_migration_id(), NodeId(node.control.id().0), node.clock.wall_ms());
+        let (id, me, at_ms) =
+            (control::new_migration_id(&node.control), NodeId(node.control.id().0), node.clock.wall_ms());
         let (state, note) = (OperationState::Running, String::new());
         // Add the job BEFORE the topology has its record: otherwise the node would take it for a job of an earlier
         // process.
@@ -181,7 +182,7 @@ impl Jobs {
         for known in topology.operations().iter().filter(|known| known.kind.is_job()) {
             if let Some(change) = self.follow(node, &topology, known).await {
                 // Ignore a failure: the next call of `reconcile` retries.
-                let _ = node.control.change_topology(vec![change]).await;
+                let _ = control::change_topology(&node.control, vec![change]).await;
             }
         }
     }

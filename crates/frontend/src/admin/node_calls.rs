@@ -175,7 +175,7 @@ pub(crate) async fn set(node: &Service, request: SetRequest) -> CallResult {
 async fn share(node: &Service, request: &SetRequest) -> bool {
     let plan = node.config.plan_for_proxy(&[(request.name.as_bytes(), request.value.as_bytes())], false);
     let Some(shared) = plan.ok().map(|plan| plan.shared).filter(|shared| !shared.is_empty()) else { return false };
-    request.dry_run || Box::pin(node.control.configure_all(ConfigCommand::Set, shared)).await.is_ok()
+    request.dry_run || Box::pin(control::configure_all(&node.control, ConfigCommand::Set, shared)).await.is_ok()
 }
 
 /// Parses the request as a cluster-wide setting. Returns `None` if the topology does not store this directive.

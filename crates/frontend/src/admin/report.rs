@@ -58,7 +58,7 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
     };
     Cluster {
         nodes: vec![Node { process: Some(process), ..Node::default() }],
-        shards: node.control.copies().into_iter().map(|copy| of_copy(node, &replicas, copy)).collect(),
+        shards: control::local_copies(&node.control).into_iter().map(|copy| of_copy(node, &replicas, copy)).collect(),
         ..Cluster::default()
     }
 }

@@ -73,14 +73,14 @@ pub(super) async fn report(node: &Service) -> Vec<ReplicaSlots> {
 
 /// Answers [`Question::CompareSlots`].
 pub(super) fn compare(node: &Service, replicas: &[ReplicaSlots]) -> CallResult<Compared> {
-    let missed = node.control.compare_slots(&parse_all(replicas)?).map_err(error_line)?;
+    let missed = control::compare_slots(&node.control, &parse_all(replicas)?).map_err(error_line)?;
     let gained = missed.gained.iter().map(|(shard, slots)| (format!("{:032x}", shard.0), slots.to_string()));
     Ok((gained.collect(), missed.lost.to_string()))
 }
 
 /// Answers [`Question::RecoverMetadataWith`].
 pub(super) async fn recover_metadata(node: &Service, replicas: &[ReplicaSlots]) -> CallResult<u64> {
-    node.control.recover_metadata(parse_all(replicas)?).await.map_err(error_line)
+    control::recover_metadata(&node.control, parse_all(replicas)?).await.map_err(error_line)
 }
 
 fn parse_all(replicas: &[ReplicaSlots]) -> CallResult<Vec<LoggedSlots>> {

@@ -22,8 +22,9 @@ const REMOVED: &str = "ERR This node was removed from its cluster: stop it, and 
 pub(crate) async fn cluster_status(node: &Service) -> CallResult<Cluster> {
     let began_ms = node.clock.wall_ms();
     // A node that is cut off still reports what it knows, and says that it is cut off.
-    let barrier = async { !node.control.is_cut_off() && node.control.topology_read_barrier(ANSWER_WITHIN).await };
-    let forgotten = async { node.control.is_cut_off() && node.control.is_forgotten().await };
+    let barrier =
+        async { !node.control.is_cut_off() && control::topology_read_barrier(&node.control, ANSWER_WITHIN).await };
+    let forgotten = async { node.control.is_cut_off() && control::is_forgotten(&node.control).await };
     let reports = ask(node, |_| true, &Question::Report, ANSWER_WITHIN);
     let (reports, is_current, is_forgotten) = tokio::join!(reports, barrier, forgotten);
     if is_forgotten {

@@ -236,13 +236,13 @@ impl Connection {
     ) -> Result<SyncKind, FeedEnd> {
         let (node, until) = (Arc::clone(&self.io.node), Instant::now() + CATCH_UP_WITHIN);
         // A feed that is getting another id may still be resumed afterwards.
-        while !node.control.trusts_feed(replica) && Instant::now() < until {
-            drop(self.with_keepalive(node.control.keep_feed_alive(replica), stream).await?);
+        while !control::trusts_feed(&node.control, replica) && Instant::now() < until {
+            drop(self.with_keepalive(control::keep_feed_alive(&node.control, replica), stream).await?);
             self.with_keepalive(tokio::time::sleep(FEED_START_POLL_EVERY), stream).await?;
         }
         if let Some((id, lacks)) = &call.has
             && let Some(offset) = lacks.checked_sub(1).and_then(|offset| u64::try_from(offset).ok())
-            && node.control.trusts_feed(replica)
+            && control::trusts_feed(&node.control, replica)
         {
             loop {
                 if let Some(feed) = FeedConsumer::resume(&replica.shard.changes.backlog, id, offset, field_ttls) {
@@ -261,7 +261,7 @@ impl Connection {
         let permit = self.copy_permit(stream).await?;
         let until = Instant::now() + CATCH_UP_WITHIN;
         loop {
-            if node.control.trusts_feed(replica)
+            if control::trusts_feed(&node.control, replica)
                 && let Some(copy) = self.with_keepalive(replica.machine.copy_for_consumer(), stream).await?
             {
                 if field_ttls.is_none() && copy.contents[0].has_field_ttls() {
@@ -269,7 +269,7 @@ impl Connection {
                 }
                 return Ok(SyncKind::Copy(Box::new(copy), permit));
             }
-            let asked = self.with_keepalive(node.control.keep_feed_alive(replica), stream).await?;
+            let asked = self.with_keepalive(control::keep_feed_alive(&node.control, replica), stream).await?;
             if Instant::now() >= until {
                 return Err(FeedEnd::Refused(
                     asked.map_or_else(|why| why.to_string(), |()| "the change feed did not begin".to_owned()),
@@ -506,7 +506,7 @@ impl Connection {
         let (node, replica) = (Arc::clone(&self.io.node), Arc::clone(&feed_stream.replica));
         drop(tasks::spawn(async move {
             // Ignore a failure: without a leader the feed has no new changes anyway.
-            drop(node.control.keep_feed_alive(&replica).await);
+            drop(control::keep_feed_alive(&node.control, &replica).await);
         }));
         Ok(())
     }

@@ -36,7 +36,7 @@ impl Connection {
             let next = match change.apply(&current.libraries) {
                 Ok(libraries) => current.changed(libraries),
                 Err(_) if self.is_made_by_other_node(change, &current) => {
-                    self.io.node.control.functions_are_everywhere(current.version).await;
+                    control::functions_are_everywhere(&self.io.node.control, current.version).await;
                     return change.write(&mut self.exchange.reply);
                 }
                 Err(why) => return self.exchange.reply.error(why),
@@ -50,7 +50,9 @@ impl Connection {
             {
                 return self.exchange.reply.error(shard::NODE_OOM);
             }
-            if next.format() > current.format() && !self.io.node.control.all_read_entries_of(next.format()).await {
+            if next.format() > current.format()
+                && !control::all_read_entries_of(&self.io.node.control, next.format()).await
+            {
                 return self.exchange.reply.error(NEEDS_UPGRADE);
             }
             match self.propose_functions(&next).await {
@@ -99,9 +101,9 @@ impl Connection {
     /// for a limited time until every shard has the change.
     async fn propose_to_cluster(&self, next: &Functions) -> ProposalOutcome {
         let control = Arc::clone(&self.io.node.control);
-        match control.change_functions(next.version, &next.payload).await {
+        match control::change_functions(&control, next.version, &next.payload).await {
             Ok(Ok(_)) => {
-                control.functions_are_everywhere(next.version).await;
+                control::functions_are_everywhere(&control, next.version).await;
                 ProposalOutcome::Accepted
             }
             Ok(Err(Refusal::FunctionsChanged(_))) => ProposalOutcome::Changed,

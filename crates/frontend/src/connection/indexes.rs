@@ -55,8 +55,11 @@ impl Connection {
             let current = current_functions(&self.io.node, &self.session.replica).map_err(error)?;
             let next = current.with_indexes(change(&current.indexes)?);
             if next.format() > current.format() {
-                control.all_read_entries_of(next.format()).await.then_some(()).ok_or_else(|| error(NEEDS_UPGRADE))?;
-                control.agree_on_formats(&self.session.replica).await;
+                control::all_read_entries_of(control, next.format())
+                    .await
+                    .then_some(())
+                    .ok_or_else(|| error(NEEDS_UPGRADE))?;
+                control::agree_on_formats(control, &self.session.replica).await;
             }
             match self.propose_functions(&next).await {
                 ProposalOutcome::Accepted => return Ok(()),

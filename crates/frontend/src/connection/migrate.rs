@@ -89,7 +89,7 @@ impl Connection {
             return Ok(None);
         };
         let marks = self.marks(&migration.keys).await;
-        let given = self.io.node.control.hand_off_slot(slot, source, target).await;
+        let given = control::hand_off_slot(&self.io.node.control, slot, source, target).await;
         given.map_err(|why| error_line(why).to_string())?;
         Ok(Some(marks.iter().filter(|mark| mark.present).count()))
     }

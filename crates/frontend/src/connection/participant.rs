@@ -189,7 +189,8 @@ impl Connection {
     async fn validate(&mut self, attempt: AttemptId, is_last: bool, replica: &Replica) -> Outcome {
         // Confirm the leadership BEFORE the keys are checked: another leader may have changed them.
         let control = &self.io.node.control;
-        let barrier = || replica.confirm_reading(async |leader, group| control.read_index(leader, group).await);
+        let barrier =
+            || replica.confirm_reading(async |leader, group| control::ask_read_index(control, leader, group).await);
         if !control.holds_lease(replica) && timeout(SHARD_TIMEOUT, barrier()).await != Ok(true) {
             return Err(Failure::NotHere);
         }
@@ -305,7 +306,7 @@ fn open_keys(workspace: &mut Workspace, data: &Data, run: &RunStep, touches: boo
 async fn check_format(node: &Service, replica: &Replica) -> Outcome {
     let is_allowed = || replica.shard.formats.allows(TRANSACTIONS_FORMAT);
     if !is_allowed() {
-        node.control.agree_on_formats(replica).await;
+        control::agree_on_formats(&node.control, replica).await;
     }
     if is_allowed() { Ok(()) } else { Err(Failure::Status(UNSUPPORTED)) }
 }

@@ -68,7 +68,10 @@ impl Connection {
                 tokio::time::sleep(CONFIRM_AGAIN_AFTER).await;
             }
             loop {
-                if replica.confirm_reading(async |leader, group| node.control.read_index(leader, group).await).await {
+                if replica
+                    .confirm_reading(async |leader, group| control::ask_read_index(&node.control, leader, group).await)
+                    .await
+                {
                     return Confirmed::Yes;
                 }
                 match (may_reroute, replica.leads()) {

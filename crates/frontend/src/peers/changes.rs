@@ -87,7 +87,7 @@ impl Reader {
             if self.kind == StreamKind::Events {
                 // A shard may get its first slots, and have events, before this node learns of it.
                 shards = self.control.all_shards().into_iter().collect();
-                let mut members = self.control.other_members();
+                let mut members = control::other_members(&self.control);
                 members.extend(self.control.upstream().is_none().then(|| self.control.id()));
                 member_tasks.follow(&members, |member| Rc::clone(&self).renew_leases(member));
             } else if shard_tasks.0.keys().any(|shard| !shards.contains(shard)) {

@@ -32,7 +32,7 @@ const AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 /// Waits until all nodes count the current subscribers of this node.
 pub(crate) async fn until_counted(control: &ControlPlane, counts: &ClusterCounts) {
-    let (version, others) = (counts.own.lock().version(), control.other_members());
+    let (version, others) = (counts.own.lock().version(), control::other_members(control));
     let mut members = counts.members.subscribe();
     if others.iter().any(|member| !members.borrow().contains_key(member)) {
         counts.member_changes.notify_one();
@@ -81,7 +81,7 @@ async fn push_to_members(control: &Arc<ControlPlane>, index: &Arc<SubscriberInde
             () = async { sleep_until(renew_at).await; has_subscribers.await } => (),
         }
         renew_at = Instant::now() + RENEW_EVERY;
-        let others = control.other_members();
+        let others = control::other_members(control);
         counts.members.send_modify(|members| {
             members.retain(|member, _| others.contains(member));
             others.iter().for_each(|member| _ = members.entry(*member).or_insert(Some(0)));
@@ -139,7 +139,7 @@ async fn push(control: Arc<ControlPlane>, index: Arc<SubscriberIndex>, to: NodeI
 async fn until_answers(control: &ControlPlane, counts: &ClusterCounts, to: NodeId, mut why: Unanswered) {
     loop {
         sleep(if why == Unanswered::Outdated { RENEW_EVERY } else { AGAIN_AFTER }).await;
-        if !control.other_members().contains(&to) {
+        if !control::other_members(control).contains(&to) {
             // Wake the task that aborts this one.
             counts.member_changes.notify_one();
         }
@@ -193,5 +193,5 @@ async fn poll_totals(control: &ControlPlane, counts: &ClusterCounts) {
 fn sources(control: &ControlPlane) -> Vec<NodeId> {
     let shards = control.shard_map().map(|shard_map| shard_map.shards()).unwrap_or_default();
     let leaders: Vec<_> = shards.into_iter().filter_map(|shard| Some(NodeId(control.leader_of(shard)?.0))).collect();
-    if leaders.is_empty() { control.other_members() } else { leaders }
+    if leaders.is_empty() { control::other_members(control) } else { leaders }
 }

@@ -83,7 +83,7 @@ impl Request {
         to: NodeId,
         timeout: Duration,
     ) -> Result<Bytes, Unanswered> {
-        let answer = control.ask_subscribers(to, self.encode(), timeout).await.ok_or(Unanswered::Lost)?;
+        let answer = control::ask_subscribers(control, to, self.encode(), timeout).await.ok_or(Unanswered::Lost)?;
         match answer.first() {
             Some(&ACCEPTED) => Ok(answer.slice(1..)),
             Some(_) => Err(Unanswered::Declined),

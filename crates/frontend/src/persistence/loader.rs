@@ -42,7 +42,7 @@ impl Loader {
 
     async fn begin_at(stage: Stage, control: Arc<ControlPlane>, source: String) -> Result<Self, ImportStopped> {
         let home = control.home();
-        control.agree_on_formats(&home).await;
+        control::agree_on_formats(&control, &home).await;
         let (clock, id) = (control.clock().clone(), control.random().next_u64());
         let importer = Importer::begin(home, clock, id, source, stage).await?;
         Ok(Self { control, importer, functions: Functions::default(), are_functions_changed: false, may_repeat: false })

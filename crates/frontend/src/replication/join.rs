@@ -36,7 +36,11 @@ impl Service {
         }
         // A master has to reach a server that starts on a copy, to tell it that the copy is outdated.
         let is_available = self.is_serving_from(&self.control.home())
-            || if only_listens { self.control.starts_on_copy() } else { self.control.superseded_by().is_some() };
+            || if only_listens {
+                control::starts_on_copy(&self.control)
+            } else {
+                self.control.superseded_by().is_some()
+            };
         if !is_available {
             return reply.error(crate::error_reply::LOADING);
         }
@@ -48,12 +52,12 @@ impl Service {
             return reply.error("ERR it follows another server itself: follow that one");
         }
         if only_listens {
-            return match self.control.listen_to_peers(&local) {
+            return match control::listen_to_peers(&self.control, &local) {
                 Ok(()) => reply.ok(),
                 Err(why) => reply.error(error_line(why)),
             };
         }
-        match self.control.invite(&local) {
+        match control::invite_peers(&self.control, &local) {
             Ok(peer) => {
                 reply.array(2);
                 reply.bulk(peer);
@@ -96,10 +100,10 @@ impl Service {
             let invitation = link.invitation().await?.ok_or_else(|| io::Error::other("it is no server of Cairn"))?;
             // The invitation may only just have opened that port, while the link to it still backs off.
             let until = tokio::time::Instant::now() + ANSWER_WITHIN / 2;
-            let mut has_left = self.control.has_other_shard(&invitation.peer).await;
+            let mut has_left = control::has_other_shard(&self.control, &invitation.peer).await;
             while has_left.is_none() && tokio::time::Instant::now() < until {
                 tokio::time::sleep(PROBE_EVERY).await;
-                has_left = self.control.has_other_shard(&invitation.peer).await;
+                has_left = control::has_other_shard(&self.control, &invitation.peer).await;
             }
             let has_left = has_left.ok_or_else(|| io::Error::other("its port for other servers does not answer"))?;
             io::Result::Ok(has_left.then_some(invitation))
@@ -120,7 +124,7 @@ impl Service {
     /// Joins the shard of the server that has sent this invitation, and requests the restart that this needs.
     pub(crate) async fn join_shard(&self, invitation: Invitation) -> Result<(), NotDone> {
         let Invitation { peer, host } = invitation;
-        self.control.leave_and_join(peer, host).await?;
+        control::leave_and_join(&self.control, peer, host).await?;
         self.shutdown.request_restart(Restart::Joined);
         Ok(())
     }

@@ -60,7 +60,7 @@ fn silent_servers(node: &Service) -> Vec<Member> {
 
 /// Returns false if the attempt is worth repeating at once.
 async fn notify(node: &Service, member: &Member) -> bool {
-    if node.control.notify_second_master(member).await {
+    if control::notify_second_master(&node.control, member).await {
         return true;
     }
     let mut link = match log_in(node, member).await {
@@ -71,7 +71,7 @@ async fn notify(node: &Service, member: &Member) -> bool {
         return !matches!(why, resp_client::Error::Refused(line) if line.starts_with("LOADING"));
     }
     // The link to that port may still back off.
-    while !node.control.notify_second_master(member).await {
+    while !control::notify_second_master(&node.control, member).await {
         sleep(RETRY_AFTER / 10).await;
     }
     true

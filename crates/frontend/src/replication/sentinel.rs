@@ -38,7 +38,9 @@ impl Service {
             Some(_) => u128::from_str_radix(name, 16).map(GroupId).ok(),
             None => self.control.home().group().map(raft::Group::id),
         };
-        self.control.replace_leader(group.ok_or("ERR No such master with that name")?).await.map_err(error_line)
+        control::replace_leader(&self.control, group.ok_or("ERR No such master with that name")?)
+            .await
+            .map_err(error_line)
     }
 
     /// Corrects Redis Sentinels that have the wrong master. Every two seconds each Sentinel publishes a hello message
@@ -74,7 +76,7 @@ impl Service {
     }
 
     fn votes(&self, group: GroupId, leader: Option<raft::NodeId>) -> Votes {
-        let control::Votes { total, remaining, has_candidate } = self.control.votes(group, leader);
+        let control::Votes { total, remaining, has_candidate } = control::count_votes(&self.control, group, leader);
         Votes { total, remaining, has_candidate }
     }
 
@@ -82,7 +84,7 @@ impl Service {
         let peer_sentinel = |(node, at): (raft::NodeId, config::Member)| PeerSentinel {
             at: Instance { host: at.host, port: at.port, run_id: node.to_string(), ..Instance::default() },
         };
-        self.control.sentinels().into_iter().map(peer_sentinel).collect()
+        control::sentinel_ports(&self.control).into_iter().map(peer_sentinel).collect()
     }
 
     fn masters_of(&self, view: &View) -> Vec<Master> {

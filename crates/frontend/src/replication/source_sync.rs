@@ -183,7 +183,7 @@ impl Service {
             skips_unsupported: self.config.current().files.skips_unsupported,
         };
         let (mut reader, mut batch, mut report) = (Reader::new(options), Batch::default(), Report::default());
-        report.modules = LoadedModules::new(self.control.modules());
+        report.modules = LoadedModules::new(control::loaded_modules(&self.control));
         let total = if let Delimiter::Length(bytes) = transfer { Some(bytes) } else { None };
         let mut pushed = 0;
         loop {
@@ -260,7 +260,7 @@ impl Service {
         let (mut batch, mut report) = (Batch::default(), Report::default());
         let (mut unread, mut heard_ns) = (Vec::new(), self.clock.monotonic_ns());
         let mut messages = SourceMessages::default();
-        report.modules = LoadedModules::new(self.control.modules());
+        report.modules = LoadedModules::new(control::loaded_modules(&self.control));
         report.other_defaults = other_defaults;
         report.indexes = Indexes::new(loader.indexes().clone());
         loop {

@@ -199,7 +199,7 @@ impl CopyCounter {
     /// Asks a member that holds the write to sync its log. Returns the member's id, whatever the member answered.
     async fn ask(&self, replica: &Replica, member: Member, index: u64) -> ReplicaId {
         if let Some(group) = replica.group()
-            && let Some(stored) = self.node.control.request_log_sync(&member, group.id(), index).await
+            && let Some(stored) = control::request_log_sync(&self.node.control, &member, group.id(), index).await
             && stored >= index
         {
             replica.record_stored_by(member.replica, stored);

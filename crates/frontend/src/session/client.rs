@@ -273,7 +273,7 @@ fn introduce(node: &Service, client: &Client, proxy: &ProxyState, protocol: Prot
         "replica"
     });
     reply.bulk("modules");
-    node.control.modules().write_list(reply);
+    control::loaded_modules(&node.control).write_list(reply);
     if !zone.is_empty() {
         reply.bulk("availability_zone");
         reply.bulk(zone);

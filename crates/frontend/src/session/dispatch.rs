@@ -146,5 +146,5 @@ fn resolve<'a>(
         // The shard decides whether a module is loaded, because this node's topology may be behind.
         return (arguments, commands::resolve(arguments));
     }
-    renames.resolve(arguments, renamed, || node.control.modules().lookup(arguments.name()))
+    renames.resolve(arguments, renamed, || control::loaded_modules(&node.control).lookup(arguments.name()))
 }

@@ -114,7 +114,7 @@ impl Session {
         let current = current_functions(&node, &self.replica)?.modules;
         self.check_unused(&removed_types(&current, &change(&current)?), refusal).await?;
         let (earlier, mut next) = commit(&node, change).await?;
-        let is_applied = !in_cluster || node.control.functions_are_everywhere(next.version).await;
+        let is_applied = !in_cluster || control::functions_are_everywhere(&node.control, next.version).await;
         let outcome = match removed_types(&earlier, &next.modules) {
             removed if is_applied || removed.is_empty() => self.check_unused(&removed, refusal).await,
             _ => Err(refusal(UNCONFIRMED.to_owned())),
@@ -122,9 +122,9 @@ impl Session {
         if let (Err(_), Some(module)) = (&outcome, earlier.get(name)) {
             let reverted = commit(&node, |modules| modules.without(name).with(module).map_err(refusal)).await;
             (_, next) = reverted.map_err(|_| "UNCERTAIN a removed data type may have keys: load its module again")?;
-            node.control.functions_are_everywhere(next.version).await;
+            control::functions_are_everywhere(&node.control, next.version).await;
         }
-        node.control.modules_are_everywhere(next.version).await;
+        control::modules_are_everywhere(&node.control, next.version).await;
         outcome
     }
 

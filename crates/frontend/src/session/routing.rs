@@ -314,7 +314,7 @@ impl Session {
             Routed::Home => self.route_to_all(spec, arguments, exchange),
             Routed::Here(_) if self.multi.is_open() && !is_exec => None,
             Routed::Here(replica) => switch_unless_current(&self.replica, replica).or_else(|| {
-                let slot = slot.filter(|slot| self.node.control.is_migrating(*slot))?;
+                let slot = slot.filter(|slot| control::is_migrating(&self.node.control, *slot))?;
                 self.ask_target(slot, spec, arguments, reading, exchange)
             }),
             Routed::NoLeader { .. } if self.routing.has_timed_out => {

@@ -55,7 +55,9 @@ impl Session {
             | NodeCommand::CommandDocs
             | NodeCommand::CommandGetKeys
             | NodeCommand::CommandGetKeysAndFlags
-            | NodeCommand::CommandHelp => commands::describe(command, arguments, &self.node.control.modules(), reply),
+            | NodeCommand::CommandHelp => {
+                commands::describe(command, arguments, &control::loaded_modules(&self.node.control), reply)
+            }
             NodeCommand::ClientList => self.client_list(arguments, reply),
             NodeCommand::ClientKill => return self.client_kill(arguments, reply),
             NodeCommand::ClientPause => client_pause(&self.node, arguments, reply),
@@ -69,7 +71,7 @@ impl Session {
             NodeCommand::Admin(command) => return admin::begin(command, arguments, reply),
             NodeCommand::AdminHelp => commands::write_help("ADMIN", reply),
             NodeCommand::ModuleHelp => commands::write_help("MODULE", reply),
-            NodeCommand::ModuleList => self.node.control.modules().write_list(reply),
+            NodeCommand::ModuleList => control::loaded_modules(&self.node.control).write_list(reply),
             NodeCommand::ModuleChange => return modules::begin(arguments, reply),
             NodeCommand::IndexChange => return self.begin_index_change(arguments, reply),
             NodeCommand::Cursor => self.cursor_command(arguments, reply),

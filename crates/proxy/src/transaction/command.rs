@@ -53,7 +53,7 @@ pub(super) fn scratch_keyspace(attempt: &Attempt<'_, '_>) -> Keyspace {
     let random = &attempt.sender.node.control.random;
     let mut keyspace = Keyspace::new(Settings::new([random.next_u64(), random.next_u64()]));
     keyspace.set_served_slots(attempt.sender.node.control.serves_cluster().then(slot::SlotSet::new));
-    keyspace.set_loaded_types(attempt.sender.node.control.modules().types());
+    keyspace.set_loaded_types(control::loaded_modules(&attempt.sender.node.control).types());
     keyspace
 }
 

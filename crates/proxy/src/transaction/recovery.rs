@@ -143,5 +143,5 @@ async fn complete_commit(
 async fn is_dissolved(node: &ProxyNode, shard: ShardId) -> bool {
     let topology = || node.control.cluster().and_then(|cluster| cluster.topology());
     let is_absent = || topology().is_some_and(|topology| topology.shard(shard).is_none());
-    is_absent() && node.control.topology_read_barrier(STEP_TIMEOUT).await && is_absent()
+    is_absent() && control::topology_read_barrier(&node.control, STEP_TIMEOUT).await && is_absent()
 }

@@ -86,7 +86,7 @@ impl Scripts {
             Some(key) => attempt.shard_of(key)?,
             None => attempt.shard_map.shard_of(any_slot(&attempt.shard_map)).ok_or(Stop::Unavailable(None))?,
         };
-        if !attempt.sender.node.control.modules().manifests().is_empty() {
+        if !control::loaded_modules(&attempt.sender.node.control).manifests().is_empty() {
             // Any script may call a module.
             self.fetch_functions(attempt, home).await?;
         }

@@ -15,6 +15,7 @@ use crate::not_done::NotDone;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::network::PendingAnswer;
 use crate::peer::request::ANSWER_WITHIN;
+use crate::propagation::shared_settings::member::{is_member_of, other_serving_members};
 use crate::proxy_only::answer::{check_cluster, confirm_state};
 
 /// How long a step is repeated while a member is silent or a shard has no leader.
@@ -37,29 +38,31 @@ enum Incomplete {
     Unconfirmed(String),
 }
 
-impl ControlPlane {
-    /// Runs a CONFIG command on all members. For CONFIG SET, `pairs` has the shared directives and their values, and the
-    /// command also reaches all shards and proxy-only nodes.
-    ///
-    /// # Errors
-    /// If a node or a shard did not take the command. The error names it.
-    pub async fn configure_all(&self, command: ConfigCommand, pairs: Vec<(String, String)>) -> Result<(), NotDone> {
-        let cluster = match self.upstream() {
-            Some(upstream) => upstream.cluster().ok_or_else(|| "it is connecting".to_owned()),
-            None => check_cluster(self, None).map_err(|why| why.to_string()),
-        };
-        let cluster = cluster.map_err(|why| format!("this node cannot reach the others: {why}. {UNCHANGED}"))?;
-        let values = pairs.into_iter().map(|(name, value)| SharedValue { name, value, version: 0 }).collect();
-        let call = Call { cluster, step: Step::Coordinate, command, values };
-        if self.upstream().is_some() { hand_to_member(self, &call).await } else { coordinate(self, call).await }
-    }
+/// Runs a CONFIG command on all members. For CONFIG SET, `pairs` has the shared directives and their values, and the
+/// command also reaches all shards and proxy-only nodes.
+///
+/// # Errors
+/// If a node or a shard did not take the command. The error names it.
+pub async fn configure_all(
+    node: &ControlPlane,
+    command: ConfigCommand,
+    pairs: Vec<(String, String)>,
+) -> Result<(), NotDone> {
+    let cluster = match node.upstream() {
+        Some(upstream) => upstream.cluster().ok_or_else(|| "it is connecting".to_owned()),
+        None => check_cluster(node, None).map_err(|why| why.to_string()),
+    };
+    let cluster = cluster.map_err(|why| format!("this node cannot reach the others: {why}. {UNCHANGED}"))?;
+    let values = pairs.into_iter().map(|(name, value)| SharedValue { name, value, version: 0 }).collect();
+    let call = Call { cluster, step: Step::Coordinate, command, values };
+    if node.upstream().is_some() { hand_to_member(node, &call).await } else { coordinate(node, call).await }
 }
 
 /// Answers an encoded [`Call`] of another node.
 pub(crate) fn answer(node: Arc<ControlPlane>, call: Bytes) -> PendingAnswer {
     Box::pin(async move {
         let answer = match Call::decode(&call) {
-            Some(call) if call.step == Step::Coordinate && node.is_member_of(call.cluster) => {
+            Some(call) if call.step == Step::Coordinate && is_member_of(&node, call.cluster) => {
                 messages::answer(&coordinate(&node, call).await.map(|()| Done::default()))
             }
             Some(call) => member::answer(&node, &call).await,
@@ -111,7 +114,7 @@ async fn complete(node: &ControlPlane, call: &Call) -> Result<u64, NotDone> {
 /// Has all members take a step at the same time.
 async fn attempt(node: &ControlPlane, call: &Call) -> Result<u64, Incomplete> {
     let timeout = if call.step == Step::Apply { 2 * APPLIED_WITHIN + ANSWER_WITHIN } else { ANSWER_WITHIN };
-    let (request, others) = (Request::Configure(call.encode()).encode(), node.other_serving_members());
+    let (request, others) = (Request::Configure(call.encode()).encode(), other_serving_members(node));
     let send = |to: &PeerAddress| {
         let transport = node.transport().filter(|_| !node.has_failed(to.node))?;
         Some(transport.request(to, Class::Control, request.clone().into(), timeout))

@@ -23,50 +23,48 @@ const POLL_EVERY: Duration = Duration::from_millis(2);
 /// How often a member sends its values to the next of the other members.
 const SEND_EVERY: Duration = Duration::from_millis(250);
 
-impl ControlPlane {
-    /// Registers the function that runs CONFIG RESETSTAT on this node.
-    pub fn on_reset_stats(&self, reset: impl Fn() + Send + Sync + 'static) {
-        assert!(self.propagation.shared_settings.reset_stats.set(Box::new(reset)).is_ok(), "a node has one frontend");
-    }
+/// Registers the function that runs CONFIG RESETSTAT on this node.
+pub fn on_reset_stats(node: &ControlPlane, reset: impl Fn() + Send + Sync + 'static) {
+    assert!(node.propagation.shared_settings.reset_stats.set(Box::new(reset)).is_ok(), "a node has one frontend");
+}
 
-    /// Records values that an operator sets on every node in another way. Without this, a node that restarts would get
-    /// the earlier values of the proxy port.
-    pub fn replace_shared_settings(&self, plan: &Plan) {
-        self.propagation.shared_settings.replace(plan.values());
-    }
+/// Records values that an operator sets on every node in another way. Without this, a node that restarts would get
+/// the earlier values of the proxy port.
+pub fn replace_shared_settings(node: &ControlPlane, plan: &Plan) {
+    node.propagation.shared_settings.replace(plan.values());
+}
 
-    /// The shard settings of the configuration file, with the values that proxy clients have set since.
-    pub(crate) fn configured_shard_settings(&self) -> Vec<(&'static str, String)> {
-        let mut settings = self.resources.configured_settings.clone();
-        let cluster = check_cluster(self, None).ok();
-        for shared in cluster.iter().flat_map(|cluster| self.propagation.shared_settings.values(*cluster)) {
-            let _ = settings.take_pairs([(shared.name.as_str(), shared.value.as_str())]);
-        }
-        settings.to_pairs()
+/// The shard settings of the configuration file, with the values that proxy clients have set since.
+pub(crate) fn configured_shard_settings(node: &ControlPlane) -> Vec<(&'static str, String)> {
+    let mut settings = node.resources.configured_settings.clone();
+    let cluster = check_cluster(node, None).ok();
+    for shared in cluster.iter().flat_map(|cluster| node.propagation.shared_settings.values(*cluster)) {
+        let _ = settings.take_pairs([(shared.name.as_str(), shared.value.as_str())]);
     }
+    settings.to_pairs()
+}
 
-    /// Whether this node serves clients as a member of this cluster.
-    pub(super) fn is_member_of(&self, cluster: GroupId) -> bool {
-        check_cluster(self, Some(cluster)).is_ok()
-    }
+/// Whether this node serves clients as a member of this cluster.
+pub(super) fn is_member_of(node: &ControlPlane, cluster: GroupId) -> bool {
+    check_cluster(node, Some(cluster)).is_ok()
+}
 
-    /// The other members, without those that only vote.
-    pub(super) fn other_serving_members(&self) -> Vec<PeerAddress> {
-        let mut others = self.other_nodes();
-        if self.cluster().is_none() {
-            let status = self.home().status();
-            let members = || status.voters.values().chain(status.learners.values());
-            others.retain(|other| members().any(|member| member.node == other.node && !member.is_vote_only));
-        }
-        others.sort();
-        others.dedup();
-        others
+/// The other members, without those that only vote.
+pub(super) fn other_serving_members(node: &ControlPlane) -> Vec<PeerAddress> {
+    let mut others = node.other_nodes();
+    if node.cluster().is_none() {
+        let status = node.home().status();
+        let members = || status.voters.values().chain(status.learners.values());
+        others.retain(|other| members().any(|member| member.node == other.node && !member.is_vote_only));
     }
+    others.sort();
+    others.dedup();
+    others
 }
 
 /// Takes one step of a command. The answer is [`Answer::NotNow`] while this node serves no clients of that cluster.
 pub(super) async fn answer(node: &ControlPlane, call: &Call) -> Answer {
-    if !node.is_member_of(call.cluster) {
+    if !is_member_of(node, call.cluster) {
         return Answer::NotNow;
     }
     let shards = match (call.step, call.command) {
@@ -106,7 +104,7 @@ pub(crate) async fn keep_sending(node: Arc<ControlPlane>, transport: PeerTranspo
     let mut last = node.id();
     loop {
         sleep(SEND_EVERY).await;
-        let (Ok(cluster), others) = (check_cluster(&node, None), node.other_serving_members()) else { continue };
+        let (Ok(cluster), others) = (check_cluster(&node, None), other_serving_members(&node)) else { continue };
         let values = shared_settings.values(cluster);
         let next = others.iter().find(|other| other.node > last).or_else(|| others.first());
         if let Some(to) = next.filter(|_| !values.is_empty()) {

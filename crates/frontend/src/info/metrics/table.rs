@@ -80,7 +80,7 @@ const PROXY: &[Metric] = &[
     gauge(
         "cairn_proxy_only_nodes",
         "Proxy-only nodes that get their routes and users from the node. Only on a member.",
-        Optional(|node| node.control.upstream().is_none().then(|| node.control.proxy_only_count() as f64)),
+        Optional(|node| node.control.upstream().is_none().then(|| control::proxy_only_count(&node.control) as f64)),
     ),
     gauge(
         "cairn_proxy_stored_reply_bytes",

@@ -53,7 +53,7 @@ pub(super) fn proxy(node: &Service, lines: &mut Lines) {
     lines.add("proxy_prepared_transactions", locks);
     lines.add("proxy_oldest_lock_ms", oldest.as_millis());
     let Some(upstream) = node.control.upstream() else {
-        return lines.add("proxy_only_nodes", node.control.proxy_only_count());
+        return lines.add("proxy_only_nodes", control::proxy_only_count(&node.control));
     };
     lines.add("proxy_members", upstream.member_count());
     lines.add("proxy_sources", upstream.source_count());

@@ -71,7 +71,7 @@ pub(super) fn raft(node: &Service, lines: &mut Lines) {
     }
     lines.add("cairn_formats", node.control.formats());
     // List the nodes that have not yet confirmed this node's latest change of the ACL users.
-    lines.add("cairn_acl_behind", node.control.nodes_with_outdated_users().join(" "));
+    lines.add("cairn_acl_behind", control::nodes_with_outdated_users(&node.control).join(" "));
     if let Some(ahead_ms) = node.control.clock_ahead_ms() {
         lines.add("cairn_clock_ahead_ms", ahead_ms);
     }
@@ -98,7 +98,7 @@ pub(super) fn raft(node: &Service, lines: &mut Lines) {
     lines.add("raft_hidden_voters", hidden.map(|voter| voter.peer_address.as_str()).collect::<Vec<_>>().join(" "));
     lines.add("raft_unreached_followers", node.control.unreached_follower_count(&home));
     if home.leads() {
-        let silent = status.voters.iter().filter(|(_, voter)| !node.control.can_acknowledge(&home, voter));
+        let silent = status.voters.iter().filter(|(_, voter)| !control::can_acknowledge(&home, voter));
         let name = |voter: &raft::Member| match voter.is_vote_only {
             true => format!("voter {}", voter.peer_address),
             false => node.control.client_address(voter),

@@ -57,7 +57,7 @@ pub(super) fn cluster(node: &Service, lines: &mut Lines) {
 }
 
 pub(super) fn modules(node: &Service, lines: &mut Lines) {
-    for commands::ModuleManifest { name, version, .. } in node.control.modules().listed() {
+    for commands::ModuleManifest { name, version, .. } in control::loaded_modules(&node.control).listed() {
         lines.add("module", format!("name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]"));
     }
 }

@@ -84,8 +84,10 @@ pub(crate) fn acl_command(
             let name = String::from_utf8_lossy(arguments.get(1).unwrap_or_default());
             reply.error(format!("ERR unknown subcommand or wrong number of arguments for '{name}'. Try ACL HELP."));
         }
-        AclCommand::Categories => acl::write_categories(argument, &node.control.modules(), reply),
-        AclCommand::DryRun => acl::write_dry_run(&users, &node.control.modules(), arguments, context.database(), reply),
+        AclCommand::Categories => acl::write_categories(argument, &control::loaded_modules(&node.control), reply),
+        AclCommand::DryRun => {
+            acl::write_dry_run(&users, &control::loaded_modules(&node.control), arguments, context.database(), reply)
+        }
         AclCommand::Password => acl::write_password(argument, || node.control.random.next_u64(), reply),
         AclCommand::GetUser => match users.find(argument.unwrap_or_default()) {
             Some(user) => user.write(reply),
@@ -169,7 +171,7 @@ async fn commit_users(
     let sharing = if config.has_user_edits() { Some(node.auth.sharing_edits.lock().await) } else { None };
     for _ in 0..TRIES_MAX {
         // Read the version BEFORE the users, so that the users have at least this version.
-        let version = control.users_version();
+        let version = control::users_version(control);
         let (users, has_new_edits) = config.users_with_edits();
         let (next, done) = change(&users)?;
         // Until the first change, each server has the users of its own files, and the others lack its edits.
@@ -180,8 +182,8 @@ async fn commit_users(
             return Err(shard::NODE_OOM.into());
         }
         let is_done = match is_news {
-            true => control.replace_users(replica, version + 1, &stored).await,
-            false => control.are_users_newest(replica, version).await,
+            true => control::replace_users(control, replica, version + 1, &stored).await,
+            false => control::are_users_newest(control, replica, version).await,
         };
         if matches!(is_done, Err(control::NotDone::NoMajority)) && !control.is_loaded() {
             return Err(crate::error_reply::LOADING.into());
@@ -191,7 +193,7 @@ async fn commit_users(
             // Otherwise a start after a crash would apply the edits again, and undo this change.
             config.record_initial_users();
             drop(sharing);
-            control.users_are_everywhere(version + u64::from(is_news)).await;
+            control::users_are_everywhere(control, version + u64::from(is_news)).await;
             await_saved(config).await;
             node.auth.user_changes.acknowledge(&next);
             return Ok(done);

@@ -31,7 +31,7 @@ pub(crate) fn waits_for_start(
     arguments: Arguments<'_>,
 ) -> bool {
     let control = &node.control;
-    if is_on_data(spec) && control.may_have_lost_directory() {
+    if is_on_data(spec) && control::may_have_lost_directory(control) {
         return true;
     }
     if proxy.is_proxy_client() {

@@ -90,8 +90,11 @@ impl Session {
             replies.push(Ok(side_exchange.reply.into_bytes()));
         }
         self.multi.set_running(None);
-        let decisions =
-            if changes.is_empty() { Ok(Vec::new()) } else { self.node.control.change_topology_by(&changes).await };
+        let decisions = if changes.is_empty() {
+            Ok(Vec::new())
+        } else {
+            control::change_topology_by(&self.node.control, &changes).await
+        };
         let mut decisions = decisions.map(Vec::into_iter);
         exchange.reply.array(replies.len());
         for (reply, &queued) in replies.into_iter().zip(&transaction.commands) {

@@ -103,7 +103,7 @@ impl RunningFailover {
             is_over = self.try_until(Some(Instant::now() + FORCED_WITHIN)).await;
             pause.release();
         }
-        self.node.control.until_voters_are_odd().await;
+        control::until_voters_are_odd(&self.node.control).await;
         match is_over {
             true => tracing::info!("FAILOVER: another node is the master now"),
             false => tracing::warn!("FAILOVER: it was aborted, or no replica could take over in time"),
@@ -140,11 +140,11 @@ impl RunningFailover {
                 // Skip a vote-only member that runs in a Sentinel: it would give the leadership back.
                 None => !member.is_vote_only && control.priority(member.node) > 0,
             };
-            let can_vote = control.chooses_voters() || status.voters.contains_key(&member.replica);
+            let can_vote = control::chooses_voters(control) || status.voters.contains_key(&member.replica);
             is_selected && can_vote && status.caught_up.contains(&member.replica)
         };
         // Wait during a joint configuration: the successor might be a voter that is about to be removed.
-        if status.is_joint() { None } else { control.successor(&self.home, can_take_over) }
+        if status.is_joint() { None } else { control::choose_successor(control, &self.home, can_take_over) }
     }
 
     /// Whether a replica answers at the moment.
@@ -156,7 +156,7 @@ impl RunningFailover {
     /// Holds writes, and transfers leadership to this replica.
     async fn attempt(&self, successor: ReplicaId) {
         let (failover, home) = (&self.node.replication.failover, &self.home);
-        if let Err(why) = self.node.control.prepare_promotion(successor, self.target.is_some()).await {
+        if let Err(why) = control::prepare_promotion(&self.node.control, successor, self.target.is_some()).await {
             return tracing::debug!(%why, "FAILOVER: the replica cannot take over yet");
         }
         self.node.pause.hold();
@@ -187,7 +187,7 @@ impl RunningFailover {
     async fn next_leader(&self) {
         let control = &self.node.control;
         let answers = async |home: &Replica| {
-            home.confirm_reading(async |leader, group| control.read_index(leader, group).await).await
+            home.confirm_reading(async |leader, group| control::ask_read_index(control, leader, group).await).await
         };
         loop {
             match self.home.shard.role.serving_state() {
@@ -247,7 +247,7 @@ fn begin_or_abort(node: &Arc<Service>, call: FailoverArgs) -> Result<(), ErrorLi
             let is_meant = |member: &&Member| is_at(&control.client_address(member), host, *port);
             let target = replicas.iter().find(is_meant);
             let target = target.ok_or("ERR FAILOVER target HOST and PORT is not a replica.")?;
-            if !home.status().voters.contains_key(&target.replica) && !control.chooses_voters() {
+            if !home.status().voters.contains_key(&target.replica) && !control::chooses_voters(control) {
                 return Err("ERR FAILOVER target replica is not online.".into());
             }
             Some(target.replica)

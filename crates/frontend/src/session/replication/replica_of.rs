@@ -53,7 +53,7 @@ pub(crate) async fn replica_of(
 ) {
     let is_superseded = node.control.superseded_by().is_some();
     if is_superseded && may_leave && source.is_none() && replica.group().is_some() {
-        node.control.ignore_other_master();
+        control::ignore_other_master(&node.control);
     }
     let done = match source {
         _ if is_superseded && replica.group().is_none() => leave_shard(node, source, may_leave).await.map(|()| true),
@@ -151,12 +151,12 @@ async fn until_member_leads(
                 ),
             }));
         }
-        if replica.leads() && node.control.prepare_promotion(member, true).await.is_ok() {
+        if replica.leads() && control::prepare_promotion(&node.control, member, true).await.is_ok() {
             replica.transfer_leadership(|other| other.replica == member).await;
         }
         tokio::time::sleep(AGAIN_AFTER).await;
     }
-    node.control.until_voters_are_odd().await;
+    control::until_voters_are_odd(&node.control).await;
     Ok(())
 }
 
@@ -172,11 +172,11 @@ async fn become_master(node: &Service, replica: &Replica, may_leave: bool) -> Re
     while tokio::time::Instant::now() < until {
         if replica.leads() && replica.is_in_touch() {
             // Wait for an odd number of voters BEFORE replying: the operator may stop the previous master next.
-            control.until_voters_are_odd().await;
+            control::until_voters_are_odd(control).await;
             return node.promote_to_master().await;
         }
         if !replica.leads()
-            && let Err(why) = control.take_leadership().await
+            && let Err(why) = control::take_leadership(control).await
         {
             refusal = error_line(why);
         }

@@ -55,7 +55,7 @@ impl Routing {
             return Some(ManualMigration { source, target, stage: Stage::HandedOff });
         }
         let announced = || find(|known| known.phase == MigrationPhase::Announced);
-        let (source, target) = node.control.open_slot_sides(slot).or_else(announced)?;
+        let (source, target) = control::open_slot_sides(&node.control, slot).or_else(announced)?;
         Some(ManualMigration { source, target, stage: Stage::Open })
     }
 
@@ -85,7 +85,7 @@ impl Routing {
     /// slot stops waiting.
     pub(crate) async fn take_slot(&mut self, node: &Service, slot: Slot) {
         let Some(ManualMigration { source, target, .. }) = self.manual_migration(node, slot) else { return };
-        let taking = tokio::time::timeout(TAKEN_WITHIN, node.control.hand_off_slot(slot, source, target));
+        let taking = tokio::time::timeout(TAKEN_WITHIN, control::hand_off_slot(&node.control, slot, source, target));
         if !matches!(taking.await, Ok(Ok(()))) {
             self.stop_waiting_for_leader();
         }

@@ -88,7 +88,7 @@ impl Session {
 
     /// Waits until this session's view has every acknowledged topology change. Returns false after a timeout.
     pub(crate) async fn pass_topology_barrier(&mut self) -> bool {
-        let has_passed = self.node.control.topology_read_barrier(READ_BARRIER_WITHIN).await;
+        let has_passed = control::topology_read_barrier(&self.node.control, READ_BARRIER_WITHIN).await;
         self.renew_routes();
         has_passed
     }
@@ -153,7 +153,7 @@ impl Session {
         if command == ClusterCommand::Shards {
             return Next::Deferred(Deferred::Cluster(ClusterWork::Shards));
         }
-        if command == ClusterCommand::Nodes && (adapter.awaits_slots() || self.node.control.has_open_slots()) {
+        if command == ClusterCommand::Nodes && (adapter.awaits_slots() || control::has_open_slots(&self.node.control)) {
             return Next::Deferred(Deferred::Cluster(ClusterWork::Nodes));
         }
         let action = adapter.run(command, arguments, self.client.transport, &Facts::of(&self.node.control), reply);
@@ -181,7 +181,7 @@ impl Session {
                 propose(vec![Change::Replicate { node: adapter.settings().myself, shard, replica }], Answer::Ok)
             }
             Action::Drain { node, force } => {
-                let (id, at_ms) = (self.node.control.new_migration_id(), self.node.clock.wall_ms());
+                let (id, at_ms) = (control::new_migration_id(&self.node.control), self.node.clock.wall_ms());
                 propose(vec![Change::BeginOperation { id, kind: OperationKind::Drain, node, force, at_ms }], Answer::Ok)
             }
             Action::CancelOperation(known) => {
@@ -208,7 +208,7 @@ impl Session {
         match work {
             ClusterWork::AfterReadBarrier(command, raw) => self.run_after_barrier(command, &raw, exchange).await,
             ClusterWork::Propose { changes, answer } => {
-                if let Err(why) = self.node.control.check_migrations(&changes).await {
+                if let Err(why) = control::check_migrations(&self.node.control, &changes).await {
                     return exchange.reply.error(error_line(why));
                 }
                 let gives = changes.iter().any(|change| matches!(change, Change::AddSlots { .. }));
@@ -223,7 +223,7 @@ impl Session {
                 match propose_changes(&self.node, changes).await {
                     Ok(decision) => {
                         if (moves || gives) && decision.is_ok() {
-                            self.node.control.until_routes_are_current().await;
+                            control::until_routes_are_current(&self.node.control).await;
                         }
                         if gives && decision.is_ok() {
                             wait_until_served(&self.node).await;
@@ -234,29 +234,29 @@ impl Session {
                 }
             }
             ClusterWork::GiveSlot { slot, source, target } => {
-                match self.node.control.hand_off_slot(slot, source, target).await {
+                match control::hand_off_slot(&self.node.control, slot, source, target).await {
                     Ok(()) => exchange.reply.ok(),
                     Err(why) => exchange.reply.error(error_line(why)),
                 }
             }
-            ClusterWork::CloseSlot(slot) => match self.node.control.close_in_topology(slot).await {
+            ClusterWork::CloseSlot(slot) => match control::close_in_topology(&self.node.control, slot).await {
                 Ok(()) => exchange.reply.ok(),
                 Err(_) => exchange.reply.error(UNDECIDED),
             },
             ClusterWork::Transaction(transaction) => self.run_cluster_transaction(&transaction, exchange).await,
             ClusterWork::Nodes => {
-                self.node.control.announce_open_slots().await;
+                control::announce_open_slots(&self.node.control).await;
                 // Read the unannounced slots BEFORE the view: a slot leaves that list only once the topology has it, so
                 // no slot is missed.
-                let unannounced = self.node.control.unannounced_slots();
-                self.node.control.until_arrived().await;
+                let unannounced = control::unannounced_slots(&self.node.control);
+                control::until_arrived(&self.node.control).await;
                 self.renew_routes();
                 if let Some(adapter) = &self.routing.snapshot().adapter {
                     adapter.nodes_with_open(self.client.transport, &unannounced, &mut exchange.reply);
                 }
             }
             ClusterWork::Shards => {
-                let offsets = self.node.control.home_offsets().await;
+                let offsets = control::home_offsets(&self.node.control).await;
                 write_shards(&self.routing, &Facts::with_offsets(&self.node.control, offsets), &mut exchange.reply);
             }
             ClusterWork::Meet(meet) => check_and_meet(&self.node, meet, &mut exchange.reply).await,
@@ -308,12 +308,12 @@ fn answer_at_once(
 /// has no keys, or was just opened for this target.
 fn may_hand_off(node: &Service, routing: &Routing, slot: Slot, target: MigrationSide) -> bool {
     slot_key_count(node, routing, slot, 0..DATABASE_COUNT) == 0
-        || node.control.open_slot_sides(slot).is_some_and(|(_, opened)| opened == target)
+        || control::open_slot_sides(&node.control, slot).is_some_and(|(_, opened)| opened == target)
 }
 
 /// Returns the slot that `request` closes (SETSLOT STABLE), if that slot is open on this node.
 fn closed_local_slot(node: &Service, request: &MigrationRequest) -> Option<Slot> {
-    request.close.filter(|slot| node.control.open_slot_sides(*slot).is_some())
+    request.close.filter(|slot| control::open_slot_sides(&node.control, *slot).is_some())
 }
 
 /// Marks a slot as open (MIGRATING, IMPORTING) or stable on this node only. Returns whether that completes the request,
@@ -321,14 +321,14 @@ fn closed_local_slot(node: &Service, request: &MigrationRequest) -> Option<Slot>
 fn opens_or_closes(node: &Service, request: &MigrationRequest) -> bool {
     let control = &node.control;
     if let Some(slot) = request.close {
-        control.close_open_slot(slot);
+        control::close_open_slot(control, slot);
     }
     let open = |(slots, source, target): &(SlotSet, MigrationSide, MigrationSide)| {
-        slots.iter().all(|slot| control.open_slot(slot, *source, *target))
+        slots.iter().all(|slot| control::open_slot(control, slot, *source, *target))
     };
     let is_done =
         request.undo.is_empty() && (request.close.is_some() || request.manual && request.begin.iter().all(open));
-    request.migrating.into_iter().for_each(|slot| control.record_migrating(slot));
+    request.migrating.into_iter().for_each(|slot| control::record_migrating(control, slot));
     is_done
 }
 
@@ -336,7 +336,7 @@ fn opens_or_closes(node: &Service, request: &MigrationRequest) -> bool {
 /// to send.
 fn migration_changes(node: &Service, request: &MigrationRequest) -> (Vec<Change>, Answer) {
     let control = &node.control;
-    let changes = request.changes(node.clock.wall_ms(), || control.new_migration_id());
+    let changes = request.changes(node.clock.wall_ms(), || control::new_migration_id(control));
     let first = changes.iter().find_map(|change| match change {
         Change::BeginMigration(new) => Some(new.id),
         _ => None,
@@ -353,7 +353,7 @@ fn migration_changes(node: &Service, request: &MigrationRequest) -> (Vec<Change>
 async fn propose_changes(node: &Service, changes: Vec<Change>) -> Result<control::Decision, control::Undecided> {
     let until = tokio::time::Instant::now() + SETTLED_WITHIN;
     loop {
-        let decision = node.control.change_topology(changes.clone()).await;
+        let decision = control::change_topology(&node.control, changes.clone()).await;
         if !matches!(decision, Ok(Err(Refusal::SlotMigrating(_)))) || tokio::time::Instant::now() >= until {
             return decision;
         }

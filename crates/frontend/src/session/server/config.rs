@@ -46,7 +46,8 @@ impl ConfigChange {
     pub(crate) async fn finish(self, node: &Service, reply: &mut Reply) {
         let (local, shared) = self.plan.map(|plan| (plan.local, plan.shared)).unzip();
         if shared.as_ref().is_none_or(|shared| !shared.is_empty())
-            && let Err(why) = Box::pin(node.control.configure_all(self.command, shared.unwrap_or_default())).await
+            && let Err(why) =
+                Box::pin(control::configure_all(&node.control, self.command, shared.unwrap_or_default())).await
         {
             return reply.error(error_line(why));
         }
@@ -110,13 +111,14 @@ fn pairs_of(arguments: Arguments<'_>) -> Result<Vec<Pair<'_>>, &'static str> {
 /// values.
 fn leaves_shard_as_it_is(node: &Service, replica: &Replica, plan: &Plan) -> bool {
     let is_current = || replica.leads() && node.control.holds_lease(replica) && node.config.shard_edits().is_empty();
-    plan.named_of_shard().is_empty() || is_current() && node.control.has_settings(replica, plan.named_of_shard())
+    plan.named_of_shard().is_empty()
+        || is_current() && control::has_settings(&node.control, replica, plan.named_of_shard())
 }
 
 /// Finishes CONFIG SET on a replica that may lag behind: the replica catches up, and its leader proposes the settings
 /// of the shard.
 pub(crate) async fn config_set_by_leader(node: &Service, replica: &Replica, plan: &Plan, reply: &mut Reply) {
-    match node.control.set_by_leader(replica, plan.named_of_shard()).await {
+    match control::set_by_leader(&node.control, replica, plan.named_of_shard()).await {
         Ok(()) => {
             node.change_settings(plan);
             reply.ok();
