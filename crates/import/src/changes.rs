@@ -12,6 +12,7 @@ use rdb::{FileItem, FileReader};
 use resp::ArgumentRanges;
 
 use crate::batch::Batch;
+use crate::error::CopyError;
 use crate::files::log::LogCommands;
 use crate::full_sync::{Transfer, check_harmless};
 use crate::indexes::Indexes;
@@ -74,13 +75,13 @@ pub(crate) struct ReplicationStream {
 
 impl ReplicationStream {
     /// Requests a full resynchronization with PSYNC. If the server refuses, the error contains its reply.
-    pub(crate) fn open(mut link: Link) -> Result<Self, String> {
+    pub(crate) fn open(mut link: Link) -> Result<Self, CopyError> {
         check_harmless(&mut link)?;
         introduce(&mut link)?;
         link.send_command(&[b"PSYNC", b"?", b"-1"])?;
         let line = link.line()?;
         let Some(PsyncReply::Full { id, offset }) = PsyncReply::parse(&line) else {
-            return Err(format!("{} refuses PSYNC: {}", link.address(), line.trim_start_matches('-')));
+            return Err(format!("{} refuses PSYNC: {}", link.address(), line.trim_start_matches('-')).into());
         };
         Ok(Self { link, id, offset, unread: Vec::new(), commands: LogCommands::default(), report: Report::default() })
     }
@@ -96,7 +97,7 @@ impl ReplicationStream {
     }
 
     /// Reads the search indexes, which precede the keys in the RDB file, and closes the connection.
-    pub(crate) fn read_only_indexes(mut self) -> Result<Indexes, String> {
+    pub(crate) fn read_only_indexes(mut self) -> Result<Indexes, CopyError> {
         let mut transfer = Transfer::begin(&mut self.link)?;
         let address = self.link.address().to_owned();
         let (mut reader, mut indexes) = (FileReader::new(), Indexes::default());
@@ -114,7 +115,7 @@ impl ReplicationStream {
     }
 
     /// Passes the RDB file of the full resynchronization to `take`.
-    pub(crate) fn read_file(&mut self, mut take: impl FnMut(&[u8]) -> Result<(), String>) -> Result<(), String> {
+    pub(crate) fn read_file(&mut self, mut take: impl FnMut(&[u8]) -> Result<(), CopyError>) -> Result<(), CopyError> {
         let mut transfer = Transfer::begin(&mut self.link)?;
         while let Some(bytes) = transfer.read(&mut self.link)? {
             take(&bytes)?;
@@ -132,12 +133,12 @@ impl ReplicationStream {
     }
 
     /// Resumes the stream over a new connection. Fails if the server's backlog no longer has the missing part.
-    pub(crate) fn resume(&mut self, mut link: Link) -> Result<(), String> {
+    pub(crate) fn resume(&mut self, mut link: Link) -> Result<(), CopyError> {
         let next = self.offset + self.unread.len() as u64 + 1;
         introduce(&mut link)?;
         link.send_command(&[b"PSYNC", self.id.as_bytes(), next.to_string().as_bytes()])?;
         if !matches!(PsyncReply::parse(&link.line()?), Some(PsyncReply::Partial { .. })) {
-            return Err(format!("{} no longer has the changes that were missed", link.address()));
+            return Err(format!("{} no longer has the changes that were missed", link.address()).into());
         }
         self.link = link;
         Ok(())
@@ -145,15 +146,15 @@ impl ReplicationStream {
 
     /// Keeps the replication connection open. After a diskless transfer this also starts the stream. The offset 0
     /// acknowledges nothing, so WAIT on the source does not count this copy as a replica.
-    pub(crate) fn keep_alive(&mut self) -> Result<(), String> {
+    pub(crate) fn keep_alive(&mut self) -> Result<(), CopyError> {
         self.link.send_command(&[b"REPLCONF", b"ACK", b"0"])
     }
 
     /// Reads the stream up to an offset that the server has reached.
-    pub(crate) fn read_until(&mut self, end: u64, now_ms: u64, changed: &mut DirtyKeys) -> Result<(), String> {
+    pub(crate) fn read_until(&mut self, end: u64, now_ms: u64, changed: &mut DirtyKeys) -> Result<(), CopyError> {
         self.keep_alive()?;
         if end < self.offset {
-            return Err(format!("{} has begun another stream", self.link.address()));
+            return Err(format!("{} has begun another stream", self.link.address()).into());
         }
         let (mut batch, report) = (Batch::default(), &mut self.report);
         while let left @ 1.. = end.saturating_sub(self.offset + self.unread.len() as u64) {
@@ -174,26 +175,26 @@ impl ReplicationStream {
 /// Sends the REPLCONF handshake. `REPLCONF version` announces support for hash field TTLs. Valkey and Cairn need that
 /// announcement; Redis refuses the option and sends the TTLs anyway. `REPLCONF capa cairn` makes Cairn send the IDMP
 /// state of streams. Other servers ignore it. `REPLCONF capa eof` allows a diskless transfer.
-fn introduce(link: &mut Link) -> Result<(), String> {
+fn introduce(link: &mut Link) -> Result<(), CopyError> {
     // Sentinel would remember a replica with the port 0 for good, and wait for it in a failover. It skips an invalid port.
     let port = has_sentinels(link)?.then_some(("listening-port", "65536"));
     for (option, value) in [("version", "9.1.0"), ("capa", "cairn"), ("capa", "eof")].into_iter().chain(port) {
         if let Err(Failure::Lost(why)) = link.call(&[b"REPLCONF", option.as_bytes(), value.as_bytes()]) {
-            return Err(why);
+            return Err(why.into());
         }
     }
     Ok(())
 }
 
 /// Whether Sentinels watch the server. Without the permission for PUBSUB, any channel may be theirs.
-fn has_sentinels(link: &mut Link) -> Result<bool, String> {
+fn has_sentinels(link: &mut Link) -> Result<bool, CopyError> {
     if InfoFields::ask(link, "stats")?.number("pubsub_channels").unwrap_or(0) == 0 {
         return Ok(false);
     }
     match link.call(&[b"PUBSUB", b"CHANNELS", b"__sentinel__:hello"]) {
         Ok(channels) => Ok(!link.texts(&channels)?.is_empty()),
         Err(Failure::Refused(_)) => Ok(true),
-        Err(Failure::Lost(why)) => Err(why),
+        Err(Failure::Lost(why)) => Err(CopyError::Lost(why)),
     }
 }
 

@@ -11,6 +11,7 @@ use slot::{SLOT_COUNT, Slot, SlotSet};
 use crate::batch::Batch;
 use crate::definitions::Definitions;
 use crate::environment::Environment;
+use crate::error::CopyError;
 use crate::files::discovery::FileSet;
 use crate::files::replay::Replay;
 use crate::files::source::{Source, SourceOptions};
@@ -58,7 +59,7 @@ impl<'a> Contents<'a> {
         modules: LoadedModules,
         definitions: &mut Definitions,
         environment: &'a dyn Environment,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, CopyError> {
         let (counts, large, dropped) = Default::default();
         let report = Report { modules, expired_keys: options.replaces.then(Vec::new), ..Report::default() };
         let mut contents = Self {
@@ -105,7 +106,7 @@ impl<'a> Contents<'a> {
         Ok(contents)
     }
 
-    fn build_inventory(&mut self, batch: &Batch, definitions: &mut Definitions) -> Result<(), String> {
+    fn build_inventory(&mut self, batch: &Batch, definitions: &mut Definitions) -> Result<(), CopyError> {
         batch.iter().try_for_each(|command| {
             command.with_arguments(|arguments| {
                 match effect(arguments) {
@@ -124,7 +125,7 @@ impl<'a> Contents<'a> {
         })
     }
 
-    fn finish_log(&mut self, replay: Replay, definitions: &mut Definitions) -> Result<Part<'a>, String> {
+    fn finish_log(&mut self, replay: Replay, definitions: &mut Definitions) -> Result<Part<'a>, CopyError> {
         let (frozen, functions) = replay.finish();
         self.build_inventory(&functions, definitions)?;
         for key in frozen.keys() {
@@ -146,7 +147,7 @@ impl<'a> Contents<'a> {
 
     /// Fails if two files have the same key. Only slots that several files use are compared, so the check costs nothing
     /// for the files of a cluster's masters.
-    fn refuse_duplicates(&self) -> Result<(), String> {
+    fn refuse_duplicates(&self) -> Result<(), CopyError> {
         let (mut used, mut shared) = (SlotSet::new(), SlotSet::new());
         for slot in self.used_slots.iter().flat_map(SlotSet::iter) {
             if !used.insert(slot) {
@@ -163,7 +164,8 @@ impl<'a> Contents<'a> {
                 Err(format!(
                     "two of the files have the key {}: import one after the other, with --replace or --keep-existing",
                     show_key(database, &key)
-                ))
+                )
+                .into())
             })
         })
     }
@@ -194,7 +196,11 @@ impl<'a> Contents<'a> {
 
     /// Iterates over all keys once: passes the commands that create them to `take`, batch by batch. Shows the progress
     /// under the name `stage`.
-    pub(crate) fn pass(&self, stage: &str, take: &mut dyn FnMut(&Batch) -> Result<(), String>) -> Result<(), String> {
+    pub(crate) fn pass(
+        &self,
+        stage: &str,
+        take: &mut dyn FnMut(&Batch) -> Result<(), CopyError>,
+    ) -> Result<(), CopyError> {
         let (mut done, total) = (0, self.counts.values().sum());
         let mut filter = |batch: &mut Batch| {
             let mut selected = Batch::default();
@@ -238,7 +244,7 @@ impl<'a> Contents<'a> {
         if done == total {
             Ok(())
         } else {
-            Err(format!("the files have changed: they had {total} keys, and have {done} now"))
+            Err(format!("the files have changed: they had {total} keys, and have {done} now").into())
         }
     }
 
@@ -246,8 +252,8 @@ impl<'a> Contents<'a> {
     pub(crate) fn pass_staged(
         &self,
         stage: &str,
-        take: &mut dyn FnMut(&Batch) -> Result<(), String>,
-    ) -> Result<(), String> {
+        take: &mut dyn FnMut(&Batch) -> Result<(), CopyError>,
+    ) -> Result<(), CopyError> {
         if self.large.is_empty() {
             return self.pass(stage, take);
         }

@@ -23,6 +23,7 @@ use commands::StoredModule;
 
 use crate::definitions::Definitions;
 use crate::environment::Environment;
+use crate::error::CopyError;
 use crate::remote::layout::Endpoint;
 use crate::remote::leftovers;
 use crate::remote::target::Target;
@@ -81,7 +82,7 @@ pub fn copy(
     target: &Endpoint,
     options: CopyOptions,
     environment: &dyn Environment,
-) -> Result<Summary, String> {
+) -> Result<Summary, CopyError> {
     let origin = Origin::open(source).map_err(|why| unchanged(&why))?;
     let existing = if options.replaces { ExistingKeyPolicy::Replace } else { ExistingKeyPolicy::Refuse };
     let writer = Writer::new(Target::open(target, false, environment).map_err(|why| unchanged(&why))?, existing);
@@ -119,7 +120,7 @@ struct LiveCopy<'a> {
 }
 
 impl LiveCopy<'_> {
-    fn run(&mut self) -> Result<Summary, String> {
+    fn run(&mut self) -> Result<Summary, CopyError> {
         let mut definitions = self.read_definitions()?;
         let mut preflight = checks::preflight(&mut self.origin, &mut self.keys, self.options.is_dry_run)?;
         if self.options.deletes_others && self.keys.total == 0 {
@@ -152,14 +153,16 @@ impl LiveCopy<'_> {
     }
 
     /// Copies changes until the source is idle and the target has all of its keys.
-    fn follow(&mut self) -> Result<Counts, String> {
+    fn follow(&mut self) -> Result<Counts, CopyError> {
         let (mut quiet_rounds, mut mismatches, mut late_rounds) = (0_u32, 0, 0);
         loop {
             let is_stopped = self.options.follows && self.environment.is_interrupted();
             if !self.round()? {
                 (quiet_rounds, mismatches, late_rounds) = (0, 0, late_rounds + u32::from(is_stopped));
                 if late_rounds > LATE_ROUNDS_MAX {
-                    return Err(format!("Ctrl-C came while programs still write to {}", self.origin.endpoint.address));
+                    return Err(
+                        format!("Ctrl-C came while programs still write to {}", self.origin.endpoint.address).into()
+                    );
                 }
                 continue;
             }
@@ -169,7 +172,7 @@ impl LiveCopy<'_> {
             if quiet_rounds >= idle_after && (is_stopped || !self.options.follows) {
                 match self.compare()? {
                     Comparison::Equal(counts) => return Ok(counts),
-                    Comparison::Miscounted(why) if mismatches == MISMATCHES_MAX => return Err(why),
+                    Comparison::Miscounted(why) if mismatches == MISMATCHES_MAX => return Err(why.into()),
                     Comparison::Miscounted(_) => mismatches += 1,
                     Comparison::SourceChanged => (quiet_rounds, late_rounds) = (0, late_rounds + u32::from(is_stopped)),
                 }
@@ -185,7 +188,7 @@ impl LiveCopy<'_> {
     }
 
     /// Copies what has changed since the last round. Returns true if nothing had changed.
-    fn round(&mut self) -> Result<bool, String> {
+    fn round(&mut self) -> Result<bool, CopyError> {
         self.keys.check_interrupt()?;
         if self.environment.now_ms().abs_diff(self.checked_ms) >= CHECK_SOURCE_EVERY_MS {
             self.origin.check_whole()?;
@@ -208,7 +211,7 @@ impl LiveCopy<'_> {
     }
 
     /// Compares the target with the idle source.
-    fn compare(&mut self) -> Result<Comparison, String> {
+    fn compare(&mut self) -> Result<Comparison, CopyError> {
         self.source_warnings = self.origin.check_current()?;
         if self.origin.failover.is_replica() {
             let mut tend = |origin: &mut Origin<'_>| self.streams.iter_mut().for_each(|streams| streams.tend(origin));
@@ -236,7 +239,7 @@ impl LiveCopy<'_> {
         Ok(comparison)
     }
 
-    fn read_definitions(&mut self) -> Result<Definitions, String> {
+    fn read_definitions(&mut self) -> Result<Definitions, CopyError> {
         let mut definitions =
             Definitions::read(self.origin.revive_all()?, &self.keys.files.scripts, self.options.users)?;
         self.keys.files.modules = module_transfer::combine(self.keys.writer.target.any_link()?, &definitions.modules)?;
@@ -260,7 +263,7 @@ impl LiveCopy<'_> {
     }
 
     /// Returns the commands that update the target's search indexes to those in `next`.
-    fn plan_indexes(&mut self, next: &Definitions) -> Result<Vec<Vec<u8>>, String> {
+    fn plan_indexes(&mut self, next: &Definitions) -> Result<Vec<Vec<u8>>, CopyError> {
         let Writer { target, existing, .. } = &mut self.keys.writer;
         index_transfer::plan(
             target,
@@ -271,12 +274,12 @@ impl LiveCopy<'_> {
     }
 
     /// Returns the modules in `next` that the target lacks.
-    fn plan_modules(&mut self, next: &mut Definitions) -> Result<Vec<StoredModule>, String> {
+    fn plan_modules(&mut self, next: &mut Definitions) -> Result<Vec<StoredModule>, CopyError> {
         let Writer { target, existing, .. } = &mut self.keys.writer;
         module_transfer::plan(target, &next.modules, *existing == ExistingKeyPolicy::Keep, &mut next.left_out)
     }
 
-    fn write_code(&mut self, mut definitions: Definitions) -> Result<(), String> {
+    fn write_code(&mut self, mut definitions: Definitions) -> Result<(), CopyError> {
         let modules = self.plan_modules(&mut definitions)?;
         let indexes = self.plan_indexes(&definitions)?;
         let earlier = std::mem::replace(&mut self.definitions, definitions);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use commands::StoredModule;
 
+use crate::error::CopyError;
 use crate::files::replay::name_of;
 use crate::indexes::Indexes;
 use crate::remote::info::InfoFields;
@@ -39,7 +40,7 @@ impl Definitions {
     ///
     /// # Errors
     /// If a line defines no user.
-    pub fn add_users(&mut self, file: &[u8]) -> Result<(), String> {
+    pub fn add_users(&mut self, file: &[u8]) -> Result<(), CopyError> {
         self.users.add_file(file)
     }
 
@@ -53,7 +54,7 @@ impl Definitions {
     ///
     /// # Errors
     /// If the payload is damaged.
-    pub fn set_stored(&mut self, payload: &[u8]) -> Result<(), String> {
+    pub fn set_stored(&mut self, payload: &[u8]) -> Result<(), CopyError> {
         let stored = rdb::Definitions::restore(payload).map_err(|_| "the functions or search indexes are damaged")?;
         self.indexes = Indexes::new(search::Catalog::load(&stored.indexes).map_err(|why| why.to_string())?);
         self.libraries = stored.libraries.into_iter().map(|code| (name_of(&code).to_vec(), code)).collect();
@@ -68,8 +69,8 @@ impl Definitions {
     }
 
     /// Adds the search indexes of one shard. Fails if another shard defines one of them differently.
-    pub(crate) fn add_indexes(&mut self, indexes: &Indexes) -> Result<(), String> {
-        if self.is_stored { Ok(()) } else { self.indexes.add_shard(indexes) }
+    pub(crate) fn add_indexes(&mut self, indexes: &Indexes) -> Result<(), CopyError> {
+        if self.is_stored { Ok(()) } else { Ok(self.indexes.add_shard(indexes)?) }
     }
 
     /// Adds the modules in files.
@@ -85,7 +86,7 @@ impl Definitions {
     }
 
     /// Adds a function library. Fails if a library with the same name has different code.
-    pub(crate) fn add_library(&mut self, code: &[u8]) -> Result<(), String> {
+    pub(crate) fn add_library(&mut self, code: &[u8]) -> Result<(), CopyError> {
         if self.is_stored {
             return Ok(());
         }
@@ -93,7 +94,8 @@ impl Definitions {
             Some(other) if other != code => Err(format!(
                 "the shards of the source have different code for the library {}",
                 name_of(code).escape_ascii()
-            )),
+            )
+            .into()),
             _ => Ok(()),
         }
     }
@@ -123,7 +125,7 @@ impl Definitions {
 
     /// Reads the definitions of every master of a running source, because each master of Redis has its own.
     /// `known_scripts` are the scripts in the source's RDB files. The caller adds the search indexes.
-    pub(crate) fn read(masters: &mut [Link], known_scripts: &[Vec<u8>], users: UserCopy) -> Result<Self, String> {
+    pub(crate) fn read(masters: &mut [Link], known_scripts: &[Vec<u8>], users: UserCopy) -> Result<Self, CopyError> {
         let (mut all, mut unread_scripts) = (Self::default(), 0);
         all.scripts.extend(known_scripts.iter().cloned());
         for link in masters.iter_mut() {
@@ -156,7 +158,7 @@ impl Definitions {
         Ok(all)
     }
 
-    fn read_libraries(&mut self, link: &mut Link) -> Result<(), String> {
+    fn read_libraries(&mut self, link: &mut Link) -> Result<(), CopyError> {
         let reply = link.ask(&[b"FUNCTION", b"DUMP"]).map_err(|why| format!("the functions cannot be read: {why}"))?;
         let codes = reply.as_bytes().and_then(|payload| rdb::restore_libraries(payload).ok());
         let codes = codes.ok_or_else(|| format!("{}: the reply to FUNCTION DUMP cannot be read", link.address()))?;
@@ -164,24 +166,25 @@ impl Definitions {
     }
 
     /// Reads a server's loaded scripts with SHARDCOPY SCRIPTS. Returns false if the server refuses that command.
-    fn read_scripts(&mut self, link: &mut Link) -> Result<bool, String> {
+    fn read_scripts(&mut self, link: &mut Link) -> Result<bool, CopyError> {
         match link.call(&[b"SHARDCOPY", b"SCRIPTS"]) {
             Ok(reply) => self.scripts.extend(link.texts(&reply)?),
             Err(Failure::Refused(_)) => return Ok(false),
-            Err(Failure::Lost(why)) => return Err(why),
+            Err(Failure::Lost(why)) => return Err(CopyError::Lost(why)),
         }
         Ok(true)
     }
 
     /// Handles an error in copying the users. If the users are required, the copy fails. Otherwise it continues without
     /// users.
-    fn tolerate(&mut self, outcome: Result<(), String>, users: UserCopy) -> Result<(), String> {
+    fn tolerate(&mut self, outcome: Result<(), CopyError>, users: UserCopy) -> Result<(), CopyError> {
         let Err(why) = outcome else { return Ok(()) };
         if users != UserCopy::IfPossible {
             return Err(format!(
                 "the users cannot be copied: {}. --skip-users copies the rest",
-                why.trim_end_matches('.')
-            ));
+                why.to_string().trim_end_matches('.')
+            )
+            .into());
         }
         self.users = UserRules::default();
         self.left_out.push(format!("the users: {why}"));
@@ -195,7 +198,7 @@ impl Definitions {
         target: &mut Target<'_>,
         replaces: bool,
         users: UserCopy,
-    ) -> Result<(), String> {
+    ) -> Result<(), CopyError> {
         let is_mirror = users == UserCopy::Mirrored;
         if is_mirror {
             self.deleted_users = self.users.surplus(target)?;
@@ -224,7 +227,7 @@ impl Definitions {
     /// Loads the function libraries and scripts on all masters of the target. `earlier` is what was loaded before;
     /// libraries that only it has are deleted. `replaces`: whether a library of the target is replaced by one with the
     /// same name.
-    pub(crate) fn write_code(&self, target: &mut Target<'_>, earlier: &Self, replaces: bool) -> Result<(), String> {
+    pub(crate) fn write_code(&self, target: &mut Target<'_>, earlier: &Self, replaces: bool) -> Result<(), CopyError> {
         let address = target.endpoint.address.clone();
         for name in earlier.libraries.keys().filter(|name| !self.libraries.contains_key(*name)) {
             match target.run_everywhere(&[b"FUNCTION", b"DELETE", name]) {
@@ -254,7 +257,7 @@ impl Definitions {
 
     /// Deletes and creates users on all masters of the target. This may invalidate the copy's own login, so it is the
     /// last step.
-    pub(crate) fn write_users(&self, target: &mut Target<'_>) -> Result<(), String> {
+    pub(crate) fn write_users(&self, target: &mut Target<'_>) -> Result<(), CopyError> {
         for name in &self.deleted_users {
             let deleted = target.run_everywhere(&[b"ACL", b"DELUSER", name]);
             deleted.map_err(|why| format!("the target does not delete the user {}: {why}", name.escape_ascii()))?;

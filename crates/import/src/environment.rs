@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io;
 use std::time::Duration;
 
+use crate::error::CopyError;
+
 /// The process that runs a copy.
 pub trait Environment {
     /// The time, in ms since 1970.
@@ -26,7 +28,7 @@ pub trait Environment {
     ///
     /// # Errors
     /// If the operator has pressed Ctrl-C.
-    fn advance(&self, stage: &str, done: u64, total: u64) -> Result<(), String> {
+    fn advance(&self, stage: &str, done: u64, total: u64) -> Result<(), CopyError> {
         self.progress(stage, done, total);
         self.check_interrupt()
     }
@@ -35,7 +37,7 @@ pub trait Environment {
     ///
     /// # Errors
     /// If the operator has pressed Ctrl-C.
-    fn check_interrupt(&self) -> Result<(), String> {
-        if self.is_interrupted() { Err("interrupted by Ctrl-C or SIGTERM".to_owned()) } else { Ok(()) }
+    fn check_interrupt(&self) -> Result<(), CopyError> {
+        if self.is_interrupted() { Err(CopyError::Interrupted) } else { Ok(()) }
     }
 }

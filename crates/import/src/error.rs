@@ -1,4 +1,4 @@
-//! Why a file was not imported.
+//! Why a copy has stopped, and why a file was not imported.
 
 use std::fmt;
 use std::io;
@@ -7,6 +7,57 @@ use std::path::{Path, PathBuf};
 /// The hint at the end of every error about unsupported data.
 pub(crate) const SKIP_HINT: &str = "To load the rest without it, use --skip-unsupported (cairn-admin import) or the \
                                   directive import-skip-unsupported yes";
+
+/// Why a copy has stopped. Its text is for the operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CopyError {
+    /// A server has answered a command with an error.
+    Refused {
+        /// The server.
+        address: String,
+        /// The name of the command.
+        command: String,
+        /// The error reply.
+        reply: String,
+    },
+    /// A connection is lost.
+    Lost(String),
+    /// The operator has pressed Ctrl-C.
+    Interrupted,
+    /// The copy cannot succeed, for this reason.
+    Failed(String),
+}
+
+impl CopyError {
+    /// Whether the user lacks a permission.
+    pub(crate) fn is_denied(&self) -> bool {
+        matches!(self, Self::Refused { reply, .. } if reply.starts_with("NOPERM"))
+    }
+}
+
+impl From<String> for CopyError {
+    fn from(why: String) -> Self {
+        Self::Failed(why)
+    }
+}
+
+impl From<&str> for CopyError {
+    fn from(why: &str) -> Self {
+        Self::Failed(why.to_owned())
+    }
+}
+
+impl fmt::Display for CopyError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Refused { address, command, reply } => write!(f, "{address} refuses {command}: {reply}"),
+            Self::Interrupted => f.write_str("interrupted by Ctrl-C or SIGTERM"),
+            Self::Lost(why) | Self::Failed(why) => f.write_str(why),
+        }
+    }
+}
+
+impl std::error::Error for CopyError {}
 
 /// An error that stops the reading of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 
 use psync::{Delimiter, MARK_BYTES};
 
+use crate::error::CopyError;
 use crate::remote::info::InfoFields;
 use crate::remote::link::{Failure, Link};
 
@@ -17,14 +18,14 @@ pub(crate) struct Transfer {
 
 impl Transfer {
     /// Reads the line that precedes the file.
-    pub(crate) fn begin(link: &mut Link) -> Result<Self, String> {
+    pub(crate) fn begin(link: &mut Link) -> Result<Self, CopyError> {
         let line = link.line()?;
         let rest = Delimiter::parse(&line).ok_or_else(|| format!("{} sends no data: {line}", link.address()))?;
         Ok(Self { rest, held: Vec::new() })
     }
 
     /// Reads the next bytes of the file; `None` at its end.
-    pub(crate) fn read(&mut self, link: &mut Link) -> Result<Option<Vec<u8>>, String> {
+    pub(crate) fn read(&mut self, link: &mut Link) -> Result<Option<Vec<u8>>, CopyError> {
         match &mut self.rest {
             Delimiter::Length(0) => Ok(None),
             Delimiter::Length(left) => link.bytes(*left).inspect(|bytes| *left -= bytes.len() as u64).map(Some),
@@ -44,19 +45,20 @@ impl Transfer {
 
 /// Fails if PSYNC could make the source refuse its clients' writes, or evict their keys, or if it would miss
 /// writes.
-pub(crate) fn check_harmless(link: &mut Link) -> Result<(), String> {
+pub(crate) fn check_harmless(link: &mut Link) -> Result<(), CopyError> {
     let info = InfoFields::ask(link, "default")?;
     if info.field("cairn_version").is_some() {
         return Ok(());
     }
     if info.field("slave_read_only") == Some("0") {
-        return Err(format!("{} is a writable replica, whose own writes are not in its stream", link.address()));
+        return Err(format!("{} is a writable replica, whose own writes are not in its stream", link.address()).into());
     }
     if !has_memory_for_backlog(&info) {
         return Err(format!(
             "{} has no room below maxmemory for the backlog that PSYNC needs: lower repl-backlog-size there",
             link.address()
-        ));
+        )
+        .into());
     }
     check_saving(link)
 }
@@ -79,12 +81,12 @@ pub(crate) fn spare_bytes(info: &InfoFields) -> Option<u64> {
 
 /// Without `repl-diskless-sync` the source writes a `dump.rdb` first, and answers `-MISCONF` if that fails. An earlier
 /// save does not prove that the next one succeeds.
-fn check_saving(link: &mut Link) -> Result<(), String> {
+fn check_saving(link: &mut Link) -> Result<(), CopyError> {
     for (name, harmless) in [("repl-diskless-sync", "yes"), ("save", ""), ("stop-writes-on-bgsave-error", "no")] {
         let setting = match link.call(&[b"CONFIG", b"GET", name.as_bytes()]) {
             Ok(reply) => link.texts(&reply)?,
             Err(Failure::Refused(_)) => break,
-            Err(Failure::Lost(why)) => return Err(why),
+            Err(Failure::Lost(why)) => return Err(CopyError::Lost(why)),
         };
         if setting.get(1).is_some_and(|value| value == harmless.as_bytes()) {
             return Ok(());
@@ -94,7 +96,8 @@ fn check_saving(link: &mut Link) -> Result<(), String> {
         "{} might refuse writes if it could not save a dump.rdb for PSYNC: set repl-diskless-sync yes there, and allow \
          CONFIG GET",
         link.address()
-    ))
+    )
+    .into())
 }
 
 #[cfg(test)]
@@ -130,7 +133,7 @@ mod tests {
         let settings = ["no", "3600 1", "yes"].map(setting).concat();
         let sent = format!("${}\r\n{info}\r\n{settings}*1\r\n+an-index\r\n", info.len());
         let mut link = Link::open(&move |_| Ok(Box::new(Pieces(sent.bytes().collect(), 1))), "", "", b"").unwrap();
-        assert!(check_harmless(&mut link).unwrap_err().contains("set repl-diskless-sync yes"));
+        assert!(check_harmless(&mut link).unwrap_err().to_string().contains("set repl-diskless-sync yes"));
     }
 
     #[test]

@@ -6,6 +6,7 @@
 use search::Catalog;
 
 use crate::changes::ReplicationStream;
+use crate::error::CopyError;
 use crate::indexes::Indexes;
 use crate::remote::layout::Endpoint;
 use crate::remote::link::{Failure, Link};
@@ -14,14 +15,14 @@ use crate::remote::writer::ExistingKeyPolicy;
 
 /// Reads the indexes of one master of the source. If the master does not say whether it has any, adds a line to
 /// `left_out`.
-pub(crate) fn read(link: &mut Link, endpoint: &Endpoint, left_out: &mut Vec<String>) -> Result<Indexes, String> {
+pub(crate) fn read(link: &mut Link, endpoint: &Endpoint, left_out: &mut Vec<String>) -> Result<Indexes, CopyError> {
     let listed = list(link);
     if listed.as_ref().is_ok_and(Vec::is_empty) {
         return Ok(Indexes::default());
     }
     match (read_catalog(link), listed) {
         (Ok(catalog), _) => Ok(Indexes::new(catalog)),
-        (Err(Failure::Lost(why)), _) | (_, Err(Failure::Lost(why))) => Err(why),
+        (Err(Failure::Lost(why)), _) | (_, Err(Failure::Lost(why))) => Err(CopyError::Lost(why)),
         (_, Err(Failure::Refused(why))) => {
             left_out.push(format!("search indexes, if there are any: {} refuses FT._LIST: {why}", link.address()));
             Ok(Indexes::default())
@@ -31,7 +32,7 @@ pub(crate) fn read(link: &mut Link, endpoint: &Endpoint, left_out: &mut Vec<Stri
 }
 
 /// Reads the indexes from a server's RDB file. Refuses those among `names` that cannot be read.
-fn read_from_file(link: Link, names: &[Vec<u8>]) -> Result<Indexes, String> {
+fn read_from_file(link: Link, names: &[Vec<u8>]) -> Result<Indexes, CopyError> {
     let (mut indexes, why) = match ReplicationStream::open(link) {
         Ok(stream) => (stream.read_only_indexes()?, "its RDB file has no definition in a known format".to_owned()),
         Err(why) => (Indexes::default(), format!("its definition cannot be read, because {why}")),
@@ -45,13 +46,13 @@ fn list(link: &mut Link) -> Result<Vec<Vec<u8>>, Failure> {
     match link.call(&[b"FT._LIST"]) {
         // Only a server with the search module knows this command.
         Err(Failure::Refused(why)) if why.to_ascii_lowercase().contains("unknown command") => Ok(Vec::new()),
-        reply => link.texts(&reply?).map_err(Failure::Lost),
+        reply => link.texts(&reply?).map_err(Failure::from),
     }
 }
 
 fn read_catalog(link: &mut Link) -> Result<Catalog, Failure> {
     let reply = link.call(&[b"SHARDCOPY", b"INDEXES"])?;
-    let loaded = Catalog::load(&link.texts(&reply).map_err(Failure::Lost)?);
+    let loaded = Catalog::load(&link.texts(&reply)?);
     loaded.map_err(|why| Failure::Lost(format!("the search indexes of {} cannot be read: {why}", link.address())))
 }
 
@@ -62,7 +63,7 @@ pub(crate) fn plan(
     (source, earlier): (&Catalog, &Catalog),
     existing: ExistingKeyPolicy,
     left_out: &mut Vec<String>,
-) -> Result<Vec<Vec<u8>>, String> {
+) -> Result<Vec<Vec<u8>>, CopyError> {
     if source == earlier {
         return Ok(Vec::new());
     }
@@ -71,14 +72,16 @@ pub(crate) fn plan(
     let present = match read {
         Ok(present) => present,
         Err(Failure::Refused(_)) if list(link).is_ok_and(|names| names.iter().eq(earlier.names())) => earlier.clone(),
-        Err(why) => return Err(format!("the search indexes of {address} cannot be compared with the source's: {why}")),
+        Err(why) => {
+            return Err(format!("the search indexes of {address} cannot be compared with the source's: {why}").into());
+        }
     };
     let mut kept = present.clone();
     earlier.differences(source).for_each(|name| kept.forget(name));
     for name in kept.conflicts(source).map(<[u8]>::escape_ascii) {
         let conflict = format!("the search index or alias {name}: {address} has another definition of it");
         match existing {
-            ExistingKeyPolicy::Refuse => return Err(format!("cannot copy {conflict}. --replace replaces it")),
+            ExistingKeyPolicy::Refuse => return Err(format!("cannot copy {conflict}. --replace replaces it").into()),
             ExistingKeyPolicy::Keep => left_out.push(conflict),
             ExistingKeyPolicy::Replace => (),
         }
@@ -88,13 +91,13 @@ pub(crate) fn plan(
 }
 
 /// Runs the result of [`plan`]. The masters of a cluster share their indexes, so one of them gets the commands.
-pub(crate) fn write(target: &mut Target<'_>, commands: &[Vec<u8>]) -> Result<(), String> {
+pub(crate) fn write(target: &mut Target<'_>, commands: &[Vec<u8>]) -> Result<(), CopyError> {
     let mut ranges = resp::ArgumentRanges::default();
     commands.iter().try_for_each(|raw| {
         let words: Vec<&[u8]> = resp::parse_stored(raw, &mut ranges).expect("a catalog wrote it").iter().collect();
         target.run_once(&words).map_err(|why| {
             let (address, command) = (&target.endpoint.address, words[..2].join(&b' '));
-            format!("{address} refuses {}: {why}", command.escape_ascii())
+            format!("{address} refuses {}: {why}", command.escape_ascii()).into()
         })
     })
 }

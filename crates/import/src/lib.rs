@@ -58,7 +58,7 @@ pub use batch::{Batch, Command};
 pub use copy::{CopyOptions, copy};
 pub use definitions::Definitions;
 pub use environment::Environment;
-pub use error::ImportError;
+pub use error::{CopyError, ImportError};
 pub use files::absolute::absolute;
 pub use files::discovery::{FileNames, FileSet, find_dump, find_log, fingerprint, of_path, warn_of_part};
 pub use files::log::{Damage, LogCommands};

@@ -15,6 +15,7 @@ use crate::batch::Batch;
 use crate::contents::Contents;
 use crate::definitions::Definitions;
 use crate::environment::Environment;
+use crate::error::CopyError;
 use crate::files::discovery::FileSet;
 use crate::files::source::SourceOptions;
 use crate::key_command::{Effect, KEYS_AT_ONCE, KeyName, created, effect, expiry_ms, may_have_expired, show_key};
@@ -71,13 +72,13 @@ pub fn send(
     endpoint: &Endpoint,
     options: &SendOptions,
     environment: &dyn Environment,
-) -> Result<Summary, String> {
+) -> Result<Summary, CopyError> {
     let SendOptions { existing, may_be_truncated, skips_unsupported, .. } = *options;
     let (now_ms, replaces) = (environment.now_ms(), existing == ExistingKeyPolicy::Replace);
     let slots = options.slots.clone();
     let first_slot = slots.iter().next().expect("there is at least one slot");
     let reading = SourceOptions { now_ms, replaces, may_be_truncated, skips_unsupported };
-    let link = endpoint.open(&endpoint.address).map_err(|why| why.to_string());
+    let link = endpoint.open(&endpoint.address).map_err(CopyError::from);
     let modules = link
         .and_then(|mut link| module_transfer::combine(&mut link, &definitions.modules))
         .map_err(|why| unchanged(&why))?;
@@ -140,7 +141,7 @@ fn check(
     Writer { target, existing, .. }: &mut Writer<'_>,
     first_slot: Slot,
     &SendOptions { users, is_dry_run, .. }: &SendOptions,
-) -> Result<BTreeMap<u8, DatabaseCounts>, String> {
+) -> Result<BTreeMap<u8, DatabaseCounts>, CopyError> {
     let has_all_keys = target.check_writable(first_slot)?;
     definitions.plan_users(target, *existing != ExistingKeyPolicy::Keep, users)?;
     let mut databases = BTreeMap::new();
@@ -173,7 +174,7 @@ fn delete_expired(
     contents: &Contents<'_>,
     writer: &mut Writer<'_>,
     is_dry_run: bool,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, CopyError> {
     let mut count = 0;
     for names in contents.expired_keys().chunks(KEYS_AT_ONCE) {
         let mut deletions = Batch::default();
@@ -195,7 +196,7 @@ fn write(
     definitions: &Definitions,
     indexes: &[Vec<u8>],
     writer: &mut Writer<'_>,
-) -> Result<(), String> {
+) -> Result<(), CopyError> {
     writer.has_begun |= definitions.has_code() || !indexes.is_empty();
     definitions.write_code(&mut writer.target, &Definitions::default(), writer.existing != ExistingKeyPolicy::Keep)?;
     index_transfer::write(&mut writer.target, indexes)?;
@@ -208,7 +209,7 @@ fn compare(
     writer: &mut Writer<'_>,
     databases: &mut BTreeMap<u8, DatabaseCounts>,
     environment: &dyn Environment,
-) -> Result<(), String> {
+) -> Result<(), CopyError> {
     let mut is_proven = true;
     for (database, compared) in databases.iter_mut() {
         let was_empty = compared.target == 0;
@@ -245,14 +246,14 @@ fn compare(
         Ok(())
     })?;
     convict(suspect);
-    first.map_or(Ok(()), |(database, key)| Err(lacks(&writer.target, missing, &show_key(database, &key))))
+    first.map_or(Ok(()), |(database, key)| Err(lacks(&writer.target, missing, &show_key(database, &key)).into()))
 }
 
 /// Fails if a key that was written has another value or TTL than in the files. Returns a warning if some could not be read.
 fn compare_values(
     contents: &Contents<'_>,
     Writer { target, kept, .. }: &mut Writer<'_>,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, CopyError> {
     let mut check = ValueCheck::default();
     // A value is complete when the next key begins.
     let mut open = None::<(KeyName, ValueDigest, Option<u64>)>;

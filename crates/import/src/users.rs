@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use acl::{PubSubDefault, UserLine, Users};
 
+use crate::error::CopyError;
 use crate::remote::info::InfoFields;
 use crate::remote::link::Link;
 use crate::remote::target::Target;
@@ -30,7 +31,7 @@ pub(crate) struct UserRules(BTreeMap<Vec<u8>, Vec<Vec<u8>>>);
 
 impl UserRules {
     /// Adds the users of an ACL file.
-    pub(crate) fn add_file(&mut self, file: &[u8]) -> Result<(), String> {
+    pub(crate) fn add_file(&mut self, file: &[u8]) -> Result<(), CopyError> {
         for line in acl::user_lines(file) {
             let UserLine { name, rules } = line.user.ok_or("the list of users has a line that defines no user")?;
             self.0.insert(name.to_vec(), rules.into_iter().map(<[u8]>::to_vec).collect());
@@ -39,7 +40,7 @@ impl UserRules {
     }
 
     /// Adds the users of a running server. Fails if another master has other rules for one of them.
-    pub(crate) fn add_server(&mut self, link: &mut Link) -> Result<(), String> {
+    pub(crate) fn add_server(&mut self, link: &mut Link) -> Result<(), CopyError> {
         let server = InfoFields::ask(link, "server")?;
         if server.is_before(6) {
             return Ok(());
@@ -49,13 +50,14 @@ impl UserRules {
                 return Err(format!(
                     "the masters of the source have different rules for the user {}",
                     name.escape_ascii()
-                ));
+                )
+                .into());
             }
         }
         Ok(())
     }
 
-    fn list(link: &mut Link) -> Result<Self, String> {
+    fn list(link: &mut Link) -> Result<Self, CopyError> {
         let (reply, mut listed) = (link.ask(&[b"ACL", b"LIST"])?, Self::default());
         listed.add_file(&link.texts(&reply)?.join(&b'\n'))?;
         Ok(listed)
@@ -94,7 +96,7 @@ impl UserRules {
         replaces: bool,
         copy: UserCopy,
         left_out: &mut Vec<String>,
-    ) -> Result<(), String> {
+    ) -> Result<(), CopyError> {
         // A source without a password must not remove the password of the target.
         let is_open =
             |rules: &[Vec<u8>]| [&b"on"[..], b"nopass"].iter().all(|flag| rules.iter().any(|rule| rule == flag));
@@ -145,7 +147,7 @@ impl UserRules {
 
     /// The users that only the target has, apart from `default` and the copy's own login. They may have been deleted in
     /// the source. Call it BEFORE [`Self::plan`].
-    pub(crate) fn surplus(&self, target: &mut Target<'_>) -> Result<Vec<Vec<u8>>, String> {
+    pub(crate) fn surplus(&self, target: &mut Target<'_>) -> Result<Vec<Vec<u8>>, CopyError> {
         let own = login(target);
         let is_surplus = |name: &Vec<u8>| !self.0.contains_key(name) && *name != own && name != DEFAULT_USER;
         Ok(Self::list(target.any_link()?)?.0.into_keys().filter(is_surplus).collect())
@@ -153,7 +155,7 @@ impl UserRules {
 
     /// Creates the users on all masters of the target. This may invalidate the copy's own login, so the copy's user
     /// comes last.
-    pub(crate) fn write(&self, target: &mut Target<'_>) -> Result<(), String> {
+    pub(crate) fn write(&self, target: &mut Target<'_>) -> Result<(), CopyError> {
         let (address, own) = (target.endpoint.address.clone(), &*login(target));
         let mut users: Vec<_> = self.0.iter().collect();
         users.sort_by_key(|(name, _)| *name == own);

@@ -7,6 +7,7 @@ use keyspace::{Collection, Digest, Settings, StringRef, Value, format_double, pa
 use resp::Arguments;
 
 use crate::batch::{Batch, Command};
+use crate::error::CopyError;
 use crate::key_command::{CLOCK_SKEW_MS, KeyName, show_key};
 use crate::remote::target::Target;
 
@@ -138,7 +139,7 @@ impl ValueCheck {
         name: KeyName,
         sent: ValueDigest,
         expiry_ms: Option<u64>,
-    ) -> Result<(), String> {
+    ) -> Result<(), CopyError> {
         if !sent.is_comparable() {
             self.unread.add(&name, ", which is too large");
             return Ok(());
@@ -149,13 +150,13 @@ impl ValueCheck {
     }
 
     /// Fails if a value differs. Returns a warning if some could not be read.
-    pub(crate) fn finish(mut self, target: &mut Target<'_>) -> Result<Option<String>, String> {
+    pub(crate) fn finish(mut self, target: &mut Target<'_>) -> Result<Option<String>, CopyError> {
         self.compare(target)?;
         if let Tally(count, Some(first)) = self.different {
             let address = &target.endpoint.address;
             return Err(format!(
                 "{address} has other values or TTLs than were sent in {count} keys, such as {first}: a client may have changed them"
-            ));
+            ).into());
         }
         let warning = |what, Tally(count, first)| {
             first.map(|first| format!("the {what} of {count} keys were not compared, such as {first}"))
@@ -164,7 +165,7 @@ impl ValueCheck {
         Ok(warnings.into_iter().flatten().reduce(|one, other| format!("{one}; {other}")))
     }
 
-    fn compare(&mut self, target: &mut Target<'_>) -> Result<(), String> {
+    fn compare(&mut self, target: &mut Target<'_>) -> Result<(), CopyError> {
         let pending = std::mem::take(&mut self.pending);
         self.pending_bytes = 0;
         let mut batch = Batch::default();

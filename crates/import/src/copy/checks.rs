@@ -9,6 +9,7 @@ use super::failover::CHAIN_MAX;
 use super::keys::{KeyCopier, unsupported_type};
 use super::origin::Origin;
 use crate::batch::Batch;
+use crate::error::CopyError;
 use crate::key_command::{KEYS_AT_ONCE, KeyName, may_have_expired, show_key};
 use crate::remote::info::InfoFields;
 use crate::remote::target::Target;
@@ -35,7 +36,11 @@ pub(super) enum Comparison {
 }
 
 /// Refuses the copy if it cannot succeed. Returns the key counts before the copy.
-pub(super) fn preflight(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>, is_dry_run: bool) -> Result<Counts, String> {
+pub(super) fn preflight(
+    origin: &mut Origin<'_>,
+    keys: &mut KeyCopier<'_>,
+    is_dry_run: bool,
+) -> Result<Counts, CopyError> {
     let target = &mut keys.writer.target;
     refuse_same(origin, target)?;
     let has_all_keys = target.check_writable(Slot::FIRST)?;
@@ -88,7 +93,7 @@ pub(super) fn preflight(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>, is_dr
 
 /// Fails if the source and the target are the same servers, even under different addresses, or if the source is a
 /// replica of the target. The copy would overwrite new writes with older values.
-fn refuse_same(origin: &mut Origin<'_>, target: &mut Target<'_>) -> Result<(), String> {
+fn refuse_same(origin: &mut Origin<'_>, target: &mut Target<'_>) -> Result<(), CopyError> {
     let (source, ours) = (origin.endpoint, target.info()?);
     let mut is_same = origin.layout.masters.iter().any(|master| target.layout.masters.contains(master));
     for link in origin.revive_all()? {
@@ -105,10 +110,11 @@ fn refuse_same(origin: &mut Origin<'_>, target: &mut Target<'_>) -> Result<(), S
                 "{} is a replica of the target, so the import would overwrite new writes with older values. If it has \
                  the right data, send it REPLICAOF NO ONE first",
                 link.address()
-            ));
+            )
+            .into());
         }
     }
-    if is_same { Err(format!("{} is both the source and the target", origin.endpoint.address)) } else { Ok(()) }
+    if is_same { Err(format!("{} is both the source and the target", origin.endpoint.address).into()) } else { Ok(()) }
 }
 
 /// Whether a server replicates from the target, directly or through other replicas.
@@ -120,7 +126,7 @@ fn follows(server: &InfoFields, target: Option<&InfoFields>, masters: &[String])
 }
 
 /// Fails if the target has keys. A source without any may have lost its data, and then the target has the only copy.
-pub(super) fn refuse_to_empty(target: &mut Target<'_>) -> Result<(), String> {
+pub(super) fn refuse_to_empty(target: &mut Target<'_>) -> Result<(), CopyError> {
     let databases = target.info()?.map(|info| info.databases()).transpose()?.unwrap_or_default();
     if databases.is_empty() && target.key_count(0)? == 0 {
         return Ok(());
@@ -128,11 +134,12 @@ pub(super) fn refuse_to_empty(target: &mut Target<'_>) -> Result<(), String> {
     Err(format!(
         "the source has no keys, so --mirror would delete all those of {}. If you mean that, send FLUSHALL there",
         target.endpoint.address
-    ))
+    )
+    .into())
 }
 
 /// Warns and waits for Ctrl-C if the target is a Redis or Valkey with keys. The operator may have swapped the addresses.
-pub(super) fn warn_of_foreign_target(target: &mut Target<'_>, is_dry_run: bool) -> Result<(), String> {
+pub(super) fn warn_of_foreign_target(target: &mut Target<'_>, is_dry_run: bool) -> Result<(), CopyError> {
     let Some(info) = target.info()?.filter(|info| info.field("cairn_version").is_none()) else { return Ok(()) };
     if info.databases()?.is_empty() && target.key_count(0)? == 0 {
         return Ok(());
@@ -153,7 +160,7 @@ pub(super) fn warn_of_foreign_target(target: &mut Target<'_>, is_dry_run: bool) 
 }
 
 /// Deletes the keys of the target that the source does not have.
-pub(super) fn delete_others(keys: &mut KeyCopier<'_>, tick: &mut dyn FnMut()) -> Result<(), String> {
+pub(super) fn delete_others(keys: &mut KeyCopier<'_>, tick: &mut dyn FnMut()) -> Result<(), CopyError> {
     Origin::open(keys.writer.target.endpoint)?.scan(&mut |_, _, database, page| {
         let mut batch = Batch::default();
         for key in page.iter().filter(|key| !keys.copied.contains_key(&(database, (*key).clone()))) {
@@ -170,7 +177,7 @@ pub(super) fn compare(
     origin: &mut Origin<'_>,
     keys: &mut KeyCopier<'_>,
     tick: &mut dyn FnMut(&mut Origin<'_>),
-) -> Result<Comparison, String> {
+) -> Result<Comparison, CopyError> {
     origin.check_whole()?;
     let (mut counts, mut missing, mut first) = (Counts::new(), 0, None);
     let mut values = ValueCheck::default();
@@ -196,7 +203,7 @@ pub(super) fn compare(
         keys.advance("comparing with the target", (number * KEYS_AT_ONCE + names.len()) as u64)?;
     }
     if let Some(example) = first {
-        return Err(lacks(&keys.writer.target, missing, &example));
+        return Err(lacks(&keys.writer.target, missing, &example).into());
     }
     keys.uncompared = values.finish(&mut keys.writer.target)?;
     count_target(keys, &mut counts)?;
@@ -214,7 +221,7 @@ pub(super) fn compare(
 }
 
 /// Counts the target's keys, also in the databases that the source does not use.
-pub(super) fn count_target(keys: &mut KeyCopier<'_>, counts: &mut Counts) -> Result<(), String> {
+pub(super) fn count_target(keys: &mut KeyCopier<'_>, counts: &mut Counts) -> Result<(), CopyError> {
     let target = &mut keys.writer.target;
     for database in target.info()?.map(|info| info.databases()).transpose()?.unwrap_or_default().into_keys() {
         counts.entry(database).or_default();
@@ -226,7 +233,7 @@ pub(super) fn count_target(keys: &mut KeyCopier<'_>, counts: &mut Counts) -> Res
 }
 
 /// Whether a key is gone from the source, or is about to expire there.
-fn has_expired(origin: &mut Origin<'_>, (database, key): &KeyName, now_ms: u64) -> Result<bool, String> {
+fn has_expired(origin: &mut Origin<'_>, (database, key): &KeyName, now_ms: u64) -> Result<bool, CopyError> {
     let master = origin.layout.owner(Slot::of_key(key));
     if !origin.has_memory_to_dump(master, *database, key)? {
         return Ok(false);

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::error::CopyError;
 use crate::remote::info::InfoFields;
 use crate::remote::layout::Endpoint;
 use crate::remote::link::Link;
@@ -25,12 +26,13 @@ impl FailoverWatch {
     }
 
     /// Records the source's INFO. Fails if its data is not current, or may have been replaced.
-    pub(super) fn observe(&mut self, address: &str, info: &InfoFields) -> Result<(), String> {
+    pub(super) fn observe(&mut self, address: &str, info: &InfoFields) -> Result<(), CopyError> {
         let link = info.field("master_link_status");
         if link == Some("down") {
             return Err(format!(
                 "{address} is a replica without a link to its master, so its data may be old: name the master"
-            ));
+            )
+            .into());
         }
         let id = info.field("master_replid").map(str::to_owned);
         // A master also takes a new id when it gets its first replica.
@@ -38,7 +40,8 @@ impl FailoverWatch {
             return Err(format!(
                 "{address} has had a failover during the copy, or its master has restarted. Check that the source \
                  still has its data"
-            ));
+            )
+            .into());
         }
         self.replication_id = id;
         self.is_replica = link.is_some();
@@ -48,7 +51,7 @@ impl FailoverWatch {
 
     /// Also asks the servers above the source for their replicas. Fails if a replica has left to become a master.
     /// Returns a warning for each one that has left and cannot be asked.
-    pub(super) fn check_replicas(&mut self, source: &Endpoint, info: &InfoFields) -> Result<Vec<String>, String> {
+    pub(super) fn check_replicas(&mut self, source: &Endpoint, info: &InfoFields) -> Result<Vec<String>, CopyError> {
         let mut present: BTreeSet<String> = info.replica_addresses().collect();
         upstream(source, info).for_each(|server| present.extend(server.replica_addresses()));
         self.replicas.extend(present.iter().cloned());
@@ -60,7 +63,8 @@ impl FailoverWatch {
                     return Err(format!(
                         "{address} has had a failover during the copy, and the former replica {replica} may have later \
                          writes: name the new master"
-                    ));
+                    )
+                    .into());
                 }
                 Ok(_) => (),
                 Err(why) => warnings.push(format!(

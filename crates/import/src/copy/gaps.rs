@@ -2,12 +2,13 @@
 
 use keyspace::{Collection, Settings, Value};
 
+use crate::error::CopyError;
 use crate::key_command::{KeyName, show_key};
 use crate::modules::gaps_of;
 use crate::remote::link::Link;
 
 /// Adds the missing links to a key's payload, and returns the linked keys. `source` has selected the key's database.
-pub(super) fn add_links(source: &mut Link, name: &KeyName, payload: &mut Vec<u8>) -> Result<Vec<Vec<u8>>, String> {
+pub(super) fn add_links(source: &mut Link, name: &KeyName, payload: &mut Vec<u8>) -> Result<Vec<Vec<u8>>, CopyError> {
     let Some(omitted) = gaps_of(payload).omitted_links else { return Ok(Vec::new()) };
     // The caller reports a payload that is invalid.
     let Ok(Some(Value::Collection(Collection::Module(dumped)))) = rdb::restore(payload, &Settings::new([0; 2]), 0)
@@ -26,7 +27,9 @@ pub(super) fn add_links(source: &mut Link, name: &KeyName, payload: &mut Vec<u8>
         if why.contains("does not exist") || why.contains("WRONGTYPE") {
             return Ok(Vec::new());
         }
-        return Err(format!("{} fails {} of {}: {why}", source.address(), omitted.command, show_key(name.0, &name.1)));
+        return Err(
+            format!("{} fails {} of {}: {why}", source.address(), omitted.command, show_key(name.0, &name.1)).into()
+        );
     };
     let links: Vec<_> = linked_keys(&completed);
     if !links.is_empty() {

@@ -10,6 +10,7 @@ use super::origin::{DumpedValue, Origin};
 use crate::batch::Batch;
 use crate::contents::push_restore;
 use crate::environment::Environment;
+use crate::error::CopyError;
 use crate::key_command::{CLOCK_SKEW_MS, Effect, KeyName, effect, expiry_ms, show_key};
 use crate::modules::gaps_of;
 use crate::remote::writer::{ExistingKeyPolicy, Writer};
@@ -91,17 +92,17 @@ impl<'a> KeyCopier<'a> {
         }
     }
 
-    pub(super) fn advance(&self, stage: &str, done: u64) -> Result<(), String> {
+    pub(super) fn advance(&self, stage: &str, done: u64) -> Result<(), CopyError> {
         self.environment.progress(stage, done, self.total.max(done));
         self.check_interrupt()
     }
 
-    pub(super) fn check_interrupt(&self) -> Result<(), String> {
+    pub(super) fn check_interrupt(&self) -> Result<(), CopyError> {
         if self.ends_at_interrupt { self.environment.check_interrupt() } else { Ok(()) }
     }
 
     /// Sends the key-writing commands of a batch that was read from an RDB file, and records the keys as copied.
-    pub(super) fn send_commands(&mut self, batch: &Batch, is_last: bool) -> Result<(), String> {
+    pub(super) fn send_commands(&mut self, batch: &Batch, is_last: bool) -> Result<(), CopyError> {
         let mut keyed = Batch::default();
         for command in batch.iter() {
             command.with_arguments(|arguments| {
@@ -135,7 +136,7 @@ impl<'a> KeyCopier<'a> {
         origin: &mut Origin<'_>,
         kind: Pass,
         tick: &mut dyn FnMut(&mut Origin<'_>),
-    ) -> Result<u64, String> {
+    ) -> Result<u64, CopyError> {
         self.pass += 1;
         self.unread_count = 0;
         let (changed_before, mut seen) = (self.changed, 0);
@@ -183,7 +184,7 @@ impl<'a> KeyCopier<'a> {
         master: usize,
         database: u8,
         keys: &[Vec<u8>],
-    ) -> Result<(), String> {
+    ) -> Result<(), CopyError> {
         let linked = self.copy_values(origin, master, database, keys)?;
         if !linked.is_empty() {
             self.copy_values(origin, master, database, &Vec::from_iter(linked))?;
@@ -198,7 +199,7 @@ impl<'a> KeyCopier<'a> {
         master: usize,
         database: u8,
         keys: &[Vec<u8>],
-    ) -> Result<BTreeSet<Vec<u8>>, String> {
+    ) -> Result<BTreeSet<Vec<u8>>, CopyError> {
         let (mut batch, mut linked) = (Batch::default(), BTreeSet::new());
         let loaded_types = self.files.modules.table().types();
         let sizes = self.reply_sizes(origin, master, database, keys)?;
@@ -252,7 +253,7 @@ impl<'a> KeyCopier<'a> {
         master: usize,
         database: u8,
         keys: &[Vec<u8>],
-    ) -> Result<Vec<usize>, String> {
+    ) -> Result<Vec<usize>, CopyError> {
         let memory = origin.memory[master];
         let mut sizes: Vec<Option<usize>> = keys.iter().map(|key| self.sent_bytes(database, key)).collect();
         if memory.reply_bytes_max.is_some() && sizes.contains(&None) {
@@ -266,7 +267,8 @@ impl<'a> KeyCopier<'a> {
                  from a replica or a dump.rdb",
                 origin.layout.masters[master],
                 show_key(database, key)
-            )),
+            )
+            .into()),
         };
         keys.iter().zip(sizes).map(checked).collect()
     }
@@ -316,9 +318,9 @@ impl<'a> KeyCopier<'a> {
     }
 
     /// Records a key that Cairn cannot load as skipped. Fails instead unless `skips_unsupported` is set.
-    pub(super) fn skip(&mut self, name: KeyName, reason: String) -> Result<(), String> {
+    pub(super) fn skip(&mut self, name: KeyName, reason: String) -> Result<(), CopyError> {
         if !self.skips_unsupported {
-            return Err(SkippedKey::new(name.0, &name.1, reason).refusal());
+            return Err(SkippedKey::new(name.0, &name.1, reason).refusal().into());
         }
         self.skipped.insert(name, (reason, self.pass));
         Ok(())
@@ -334,7 +336,7 @@ impl<'a> KeyCopier<'a> {
     }
 
     /// Builds the error message of a failed copy, which says what was changed and how to continue.
-    pub(super) fn failure(&mut self, why: &str) -> String {
+    pub(super) fn failure(&mut self, why: &CopyError) -> CopyError {
         // The writer counts a key again each time it is rewritten, so cap its counts at the number of distinct keys.
         for (database, written) in &mut self.writer.written {
             *written = (self.copied.keys().filter(|name| name.0 == *database).count() as u64).min(*written);

@@ -7,6 +7,7 @@ use resp::Value;
 
 use super::failover::FailoverWatch;
 use super::source_memory::SourceMemory;
+use crate::error::CopyError;
 use crate::key_command::show_key;
 use crate::remote::info::{DatabaseSize, InfoFields};
 use crate::remote::layout::{Endpoint, Layout};
@@ -40,14 +41,14 @@ pub(super) struct DumpedValue {
 }
 
 /// The callback for one page of SCAN. Its arguments are the source, the index of the master, the database and the keys.
-pub(super) type OnPage<'a, 'o> = dyn FnMut(&mut Origin<'o>, usize, u8, &[Vec<u8>]) -> Result<(), String> + 'a;
+pub(super) type OnPage<'a, 'o> = dyn FnMut(&mut Origin<'o>, usize, u8, &[Vec<u8>]) -> Result<(), CopyError> + 'a;
 
 impl<'o> Origin<'o> {
     /// Connects to the server, or to all masters of its cluster.
-    pub(super) fn open(endpoint: &'o Endpoint) -> Result<Self, String> {
+    pub(super) fn open(endpoint: &'o Endpoint) -> Result<Self, CopyError> {
         let layout = endpoint.layout()?;
         let open = |address: &String| connect(endpoint, address, layout.is_cluster);
-        let (masters, run_ids) = layout.masters.iter().map(open).collect::<Result<_, String>>()?;
+        let (masters, run_ids) = layout.masters.iter().map(open).collect::<Result<_, CopyError>>()?;
         let memory = vec![SourceMemory::default(); layout.masters.len()];
         let mut origin = Self {
             endpoint,
@@ -63,7 +64,7 @@ impl<'o> Origin<'o> {
     }
 
     /// Returns the connection to a master. Opens it again if the master's `timeout` has closed it.
-    pub(super) fn revive(&mut self, master: usize) -> Result<&mut Link, String> {
+    pub(super) fn revive(&mut self, master: usize) -> Result<&mut Link, CopyError> {
         if let Err(Failure::Lost(why)) = self.masters[master].call(&[b"INFO", b"server"]) {
             // A server that has restarted may have lost its keys, and the copy would then delete them in the target.
             let reopened = connect(self.endpoint, &self.layout.masters[master], self.layout.is_cluster).ok();
@@ -78,8 +79,8 @@ impl<'o> Origin<'o> {
         &mut self,
         master: usize,
         database: u8,
-        ask: impl Fn(&mut Link) -> Result<T, String>,
-    ) -> Result<T, String> {
+        ask: impl Fn(&mut Link) -> Result<T, CopyError>,
+    ) -> Result<T, CopyError> {
         let attempt = |link: &mut Link| link.select(database).and_then(|()| ask(link));
         let read = attempt(&mut self.masters[master]).or_else(|_| attempt(self.revive(master)?))?;
         // A replica takes over the data of a master that has restarted empty. Check that AFTER the read, and BEFORE the
@@ -92,45 +93,46 @@ impl<'o> Origin<'o> {
     }
 
     /// Calls [`Self::revive`] for each master.
-    pub(super) fn revive_all(&mut self) -> Result<&mut [Link], String> {
+    pub(super) fn revive_all(&mut self) -> Result<&mut [Link], CopyError> {
         (0..self.masters.len()).try_for_each(|master| self.revive(master).map(drop))?;
         Ok(&mut self.masters)
     }
 
     /// Fails unless the connected masters still hold all of the source's data. That is no longer so after a failover,
     /// or during resharding.
-    pub(super) fn check_whole(&mut self) -> Result<(), String> {
+    pub(super) fn check_whole(&mut self) -> Result<(), CopyError> {
         let seed = &self.endpoint.address;
         let changed = || format!("the cluster of {seed} has had a failover or a resharding during the copy");
         if self.endpoint.layout()? != self.layout {
-            return Err(changed());
+            return Err(changed().into());
         }
         self.revive_all()?;
         for (link, memory) in self.masters.iter_mut().zip(&mut self.memory) {
             let (info, address) = (InfoFields::ask(link, "default")?, link.address().to_owned());
             memory.observe(&info);
             if info.field("loading") == Some("1") {
-                return Err(format!("{address} is still loading its data"));
+                return Err(format!("{address} is still loading its data").into());
             }
             if !self.layout.is_cluster {
                 return self.failover.observe(&address, &info);
             }
             if info.field("master_link_status") == Some("down") {
-                return Err(changed());
+                return Err(changed().into());
             }
             let nodes = link.ask(&[b"CLUSTER", b"NODES"])?;
             let nodes = String::from_utf8_lossy(nodes.as_bytes().unwrap_or_default());
             if let Some(open) = nodes.split_whitespace().find(|word| word.contains("->-") || word.contains("-<-")) {
                 return Err(format!(
                     "{address} is migrating a slot, {open}: let the resharding end, or run redis-cli --cluster fix"
-                ));
+                )
+                .into());
             }
         }
         Ok(())
     }
 
     /// As [`Self::check_whole`], and also looks for a promoted replica, which may take seconds. Returns warnings.
-    pub(super) fn check_current(&mut self) -> Result<Vec<String>, String> {
+    pub(super) fn check_current(&mut self) -> Result<Vec<String>, CopyError> {
         self.check_whole()?;
         if self.layout.is_cluster {
             return Ok(Vec::new());
@@ -139,7 +141,7 @@ impl<'o> Origin<'o> {
     }
 
     /// Returns the key counts of each database, summed over all masters.
-    pub(super) fn sizes(&mut self) -> Result<BTreeMap<u8, DatabaseSize>, String> {
+    pub(super) fn sizes(&mut self) -> Result<BTreeMap<u8, DatabaseSize>, CopyError> {
         let mut sizes: BTreeMap<u8, DatabaseSize> = BTreeMap::new();
         for link in self.revive_all()? {
             for (database, size) in InfoFields::ask(link, "keyspace")?.databases()? {
@@ -151,7 +153,7 @@ impl<'o> Origin<'o> {
     }
 
     /// Scans the names of all keys. A key may be returned twice.
-    pub(super) fn scan(&mut self, on_page: &mut OnPage<'_, 'o>) -> Result<(), String> {
+    pub(super) fn scan(&mut self, on_page: &mut OnPage<'_, 'o>) -> Result<(), CopyError> {
         for master in 0..self.masters.len() {
             // Always scan database 0, because a proxy may count only the keys of its own node.
             let listed = InfoFields::ask(self.revive(master)?, "keyspace")?.databases()?;
@@ -182,7 +184,7 @@ impl<'o> Origin<'o> {
         database: u8,
         keys: &[Vec<u8>],
         now_ms: u64,
-    ) -> Result<Vec<Option<DumpedValue>>, String> {
+    ) -> Result<Vec<Option<DumpedValue>>, CopyError> {
         let mut expiries = Vec::new();
         if self.has_exact_expiry {
             expiries = self.read(master, database, |link| link.ask_for_each(&[b"PEXPIRETIME"], keys))?;
@@ -203,7 +205,7 @@ impl<'o> Origin<'o> {
             (Value::Integer(_), Value::Null) => Ok(None),
             (Value::Integer(_), refusal) | (refusal, _) => {
                 let why = String::from_utf8_lossy(refusal.as_bytes().unwrap_or_default());
-                Err(format!("{} does not give the key {}: {why}", link.address(), show_key(database, key)))
+                Err(format!("{} does not give the key {}: {why}", link.address(), show_key(database, key)).into())
             }
         };
         keys.iter().zip(expiries.into_iter().zip(values)).map(dumped).collect()
@@ -215,13 +217,13 @@ impl<'o> Origin<'o> {
         master: usize,
         database: u8,
         keys: &[Vec<u8>],
-    ) -> Result<Vec<Option<usize>>, String> {
+    ) -> Result<Vec<Option<usize>>, CopyError> {
         let replies = self.read(master, database, |link| link.ask_for_each(&[b"MEMORY", b"USAGE"], keys))?;
         Ok(replies.iter().map(|reply| usize::try_from(reply.as_integer()?).ok()).collect())
     }
 
     /// Whether the value of a key fits into the source's spare memory.
-    pub(super) fn has_memory_to_dump(&mut self, master: usize, database: u8, key: &[u8]) -> Result<bool, String> {
+    pub(super) fn has_memory_to_dump(&mut self, master: usize, database: u8, key: &[u8]) -> Result<bool, CopyError> {
         let memory = self.memory[master];
         Ok(memory.reply_bytes_max.is_none()
             || self.memory_usage(master, database, &[key.to_vec()])?[0].is_none_or(|bytes| memory.fits(bytes)))
@@ -240,21 +242,21 @@ impl<'o> Origin<'o> {
         master: usize,
         database: u8,
         keys: &[Vec<u8>],
-    ) -> Result<Vec<Option<String>>, String> {
+    ) -> Result<Vec<Option<String>>, CopyError> {
         let name = |reply| if let Value::Simple(name) = reply { Some(name.escape_ascii().to_string()) } else { None };
         Ok(self.read(master, database, |link| link.ask_for_each(&[b"TYPE"], keys))?.into_iter().map(name).collect())
     }
 }
 
 /// Connects to a master. Also returns its `run_id`.
-fn connect(endpoint: &Endpoint, address: &str, is_cluster: bool) -> Result<(Link, Option<String>), String> {
+fn connect(endpoint: &Endpoint, address: &str, is_cluster: bool) -> Result<(Link, Option<String>), CopyError> {
     let mut link = endpoint.open(address).map_err(|why| why.to_string())?;
     if is_cluster {
         link.open_proxy_databases()?;
     }
     // Reading every key must not change what the source evicts. Servers before Redis 7.2 refuse this.
     if let Err(Failure::Lost(why)) = link.call(&[b"CLIENT", b"NO-TOUCH", b"ON"]) {
-        return Err(why);
+        return Err(why.into());
     }
     let run_id = InfoFields::ask(&mut link, "default")?.field("run_id").map(str::to_owned);
     Ok((link, run_id))

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::failover::upstream;
 use super::origin::Origin;
 use crate::environment::Environment;
+use crate::error::CopyError;
 use crate::remote::info::InfoFields;
 
 const OFFSET: &str = "master_repl_offset";
@@ -18,7 +19,7 @@ pub(super) fn catch_up(
     origin: &mut Origin<'_>,
     environment: &dyn Environment,
     tend: &mut dyn FnMut(&mut Origin<'_>),
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, CopyError> {
     let info = InfoFields::ask(origin.revive(0)?, "default")?;
     let Some((master, mut offset)) = info.master_address().zip(info.number(OFFSET)) else { return Ok(None) };
     let top = upstream(origin.endpoint, &info).find(|server| server.master_address().is_none());
@@ -37,7 +38,9 @@ pub(super) fn catch_up(
     let mut progress_ms = environment.now_ms();
     while offset < wanted {
         if environment.now_ms().saturating_sub(progress_ms) > TIMEOUT_MS {
-            return Err(format!("{source} receives nothing from {master}, so its data may be old: name the master"));
+            return Err(
+                format!("{source} receives nothing from {master}, so its data may be old: name the master").into()
+            );
         }
         environment.pause(POLL_EVERY);
         tend(origin);

@@ -13,6 +13,7 @@ use super::keys::{KeyCopier, Pass};
 use super::origin::Origin;
 use crate::batch::Batch;
 use crate::changes::{DirtyKeys, ReplicationStream};
+use crate::error::CopyError;
 use crate::files::reader::{ReadStatus, Reader, ReaderOptions};
 use crate::indexes::Indexes;
 use crate::key_command::created;
@@ -38,13 +39,13 @@ pub(super) struct Streams {
     /// When the streams were last read.
     read_ms: u64,
     /// Why a stream cannot continue. All streams are closed then.
-    lost: Option<String>,
+    lost: Option<CopyError>,
 }
 
 impl Streams {
     /// Starts PSYNC with each master, and copies its RDB file. `None` if a master refuses or its transfer fails; then
     /// SCAN passes copy the rest.
-    pub(super) fn start(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>) -> Result<Option<Self>, String> {
+    pub(super) fn start(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>) -> Result<Option<Self>, CopyError> {
         let mut streams = Self::default();
         for master in 0..origin.masters.len() {
             let downloaded = streams.download(origin, master, keys);
@@ -54,7 +55,7 @@ impl Streams {
                 Err(why) => streams.lost = Some(why),
             }
             if let Some(why) = &streams.lost {
-                return Ok(fall_back(keys, why));
+                return Ok(fall_back(keys, &why.to_string()));
             }
         }
         Ok(Some(streams))
@@ -65,7 +66,7 @@ impl Streams {
         origin: &mut Origin<'_>,
         master: usize,
         keys: &KeyCopier<'_>,
-    ) -> Result<(ReplicationStream, File), String> {
+    ) -> Result<(ReplicationStream, File), CopyError> {
         offset_of(origin.revive(master)?)?;
         let mut file = keys.environment.temporary_file().map_err(file_error)?;
         let mut stream = ReplicationStream::open(reconnect(origin, master)?)?;
@@ -93,7 +94,7 @@ impl Streams {
         stream: ReplicationStream,
         mut file: &File,
         keys: &mut KeyCopier<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), CopyError> {
         let mut reader = Reader::new(ReaderOptions {
             now_ms: keys.environment.now_ms(),
             replaces: keys.writer.existing == ExistingKeyPolicy::Replace,
@@ -152,7 +153,7 @@ impl Streams {
             }
         });
         if stopping.is_some() {
-            self.lost = stopping;
+            self.lost = stopping.map(CopyError::Lost);
             self.all.clear();
         }
     }
@@ -163,7 +164,7 @@ impl Streams {
         &mut self,
         origin: &mut Origin<'_>,
         keys: &mut KeyCopier<'_>,
-    ) -> Result<Option<bool>, String> {
+    ) -> Result<Option<bool>, CopyError> {
         let (mut is_quiet, mut needs_pass) = (true, false);
         self.read_all(origin, keys.environment.now_ms());
         let changes: Vec<DirtyKeys> = self.all.iter_mut().map(|(_, changed)| std::mem::take(changed)).collect();
@@ -178,7 +179,7 @@ impl Streams {
             }
         }
         if let Some(why) = &self.lost {
-            return Ok(fall_back(keys, why));
+            return Ok(fall_back(keys, &why.to_string()));
         }
         // These changes have arrived meanwhile, and the next round copies them.
         is_quiet &= self.all.iter().all(|(_, changed)| !changed.has_writes && !changed.everything);
@@ -223,13 +224,13 @@ fn fall_back<T>(keys: &KeyCopier<'_>, why: &str) -> Option<T> {
     None
 }
 
-fn reconnect(origin: &Origin<'_>, master: usize) -> Result<Link, String> {
-    origin.endpoint.open(&origin.layout.masters[master]).map_err(|why| why.to_string())
+fn reconnect(origin: &Origin<'_>, master: usize) -> Result<Link, CopyError> {
+    origin.endpoint.open(&origin.layout.masters[master]).map_err(CopyError::from)
 }
 
 /// The current replication offset of a server.
-fn offset_of(link: &mut Link) -> Result<u64, String> {
+fn offset_of(link: &mut Link) -> Result<u64, CopyError> {
     let info = InfoFields::ask(link, "replication")?;
     let offset = info.number("cairn_feed_offset").or_else(|| info.number("master_repl_offset"));
-    offset.ok_or_else(|| format!("{} does not say how long its stream is", link.address()))
+    offset.ok_or_else(|| format!("{} does not say how long its stream is", link.address()).into())
 }

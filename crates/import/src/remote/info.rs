@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use keyspace::DATABASE_COUNT;
 use resp::Value;
 
+use crate::error::CopyError;
 use crate::remote::link::Link;
 
 /// The fields of INFO, and the server that sent them.
@@ -24,12 +25,12 @@ pub(crate) struct DatabaseSize {
 
 impl InfoFields {
     /// Asks a server for a section of INFO. The section `default` has every field that a copy reads.
-    pub(crate) fn ask(link: &mut Link, section: &str) -> Result<Self, String> {
+    pub(crate) fn ask(link: &mut Link, section: &str) -> Result<Self, CopyError> {
         Self::of(&link.ask(&[b"INFO", section.as_bytes()])?, link.address())
     }
 
     /// Parses a reply to INFO. `address` names the server in error messages.
-    pub(crate) fn of(reply: &Value, address: &str) -> Result<Self, String> {
+    pub(crate) fn of(reply: &Value, address: &str) -> Result<Self, CopyError> {
         let text = reply.as_bytes().ok_or_else(|| format!("{address}: the reply to INFO is no text"))?;
         Ok(Self { text: String::from_utf8_lossy(text).into_owned(), address: address.to_owned() })
     }
@@ -73,10 +74,12 @@ impl InfoFields {
     }
 
     /// Parses the Keyspace section: the sizes of the databases that have keys.
-    pub(crate) fn databases(&self) -> Result<BTreeMap<u8, DatabaseSize>, String> {
+    pub(crate) fn databases(&self) -> Result<BTreeMap<u8, DatabaseSize>, CopyError> {
         let address = &self.address;
         if !self.text.lines().any(|line| line.eq_ignore_ascii_case("# keyspace")) {
-            return Err(format!("{address} does not list its databases in INFO: it may be a Sentinel, or a proxy"));
+            return Err(
+                format!("{address} does not list its databases in INFO: it may be a Sentinel, or a proxy").into()
+            );
         }
         let lines = self.text.lines().filter_map(|line| line.strip_prefix("db")?.split_once(':'));
         let mut databases = BTreeMap::new();
@@ -87,7 +90,11 @@ impl InfoFields {
             match u8::try_from(number) {
                 _ if size.keys == 0 => (),
                 Ok(database) if number < DATABASE_COUNT => drop(databases.insert(database, size)),
-                _ => return Err(format!("{address} has keys in database {number}: Cairn has only {DATABASE_COUNT}")),
+                _ => {
+                    return Err(
+                        format!("{address} has keys in database {number}: Cairn has only {DATABASE_COUNT}").into()
+                    );
+                }
             }
         }
         Ok(databases)
@@ -104,9 +111,11 @@ mod tests {
 
     #[test]
     fn a_missing_section_is_not_an_empty_server() {
-        assert!(info("# Server\nredis_mode:sentinel\n").databases().unwrap_err().contains("does not list"));
+        assert!(info("# Server\nredis_mode:sentinel\n").databases().unwrap_err().to_string().contains("does not list"));
         assert!(info("# Keyspace\ndb0:keys=many\n").databases().is_err());
-        assert!(info("# Keyspace\ndb16:keys=1,expires=0\n").databases().unwrap_err().contains("database 16"));
+        assert!(
+            info("# Keyspace\ndb16:keys=1,expires=0\n").databases().unwrap_err().to_string().contains("database 16")
+        );
         assert_eq!(info("# Keyspace\n").databases(), Ok(BTreeMap::new()));
         let found = info("dbfilename:x\n# Keyspace\ndb3:keys=5,expires=2,avg_ttl=0\n").databases();
         assert_eq!(found, Ok([(3, DatabaseSize { keys: 5, volatile: 2 })].into()));

@@ -3,6 +3,7 @@
 use resp::Value;
 use slot::{SLOT_COUNT, Slot, SlotSet};
 
+use crate::error::CopyError;
 use crate::remote::info::InfoFields;
 use crate::remote::link::{Connect, Failure, Link};
 
@@ -31,17 +32,17 @@ impl Endpoint {
     ///
     /// # Errors
     /// If connecting, logging in or finding the masters fails.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), CopyError> {
         self.layout().map(drop)
     }
 
     /// Asks another server for its INFO, with the same login.
-    pub(crate) fn info_of(&self, address: &str) -> Result<InfoFields, String> {
+    pub(crate) fn info_of(&self, address: &str) -> Result<InfoFields, CopyError> {
         InfoFields::ask(&mut self.open(address).map_err(|why| why.to_string())?, "default")
     }
 
     /// Asks the node at the endpoint's address for the list of masters.
-    pub(crate) fn layout(&self) -> Result<Layout, String> {
+    pub(crate) fn layout(&self) -> Result<Layout, CopyError> {
         Layout::discover(&mut self.open(&self.address).map_err(|why| why.to_string())?)
     }
 }
@@ -63,16 +64,16 @@ impl Layout {
 
     /// Asks a node which master owns which slot. The node is treated as a standalone server only if it says that it is
     /// one.
-    pub(crate) fn discover(link: &mut Link) -> Result<Self, String> {
+    pub(crate) fn discover(link: &mut Link) -> Result<Self, CopyError> {
         let address = link.address().to_owned();
         let why = match link.call(&[b"CLUSTER", b"SLOTS"]) {
             Ok(slots) => return Self::parse(&slots, &address),
-            Err(Failure::Lost(why)) => return Err(why),
+            Err(Failure::Lost(why)) => return Err(CopyError::Lost(why)),
             Err(Failure::Refused(why)) if why.contains("cluster support disabled") => {
                 return Ok(Self::single(&address));
             }
             Err(Failure::Refused(why)) if why.starts_with("NOAUTH") => {
-                return Err(format!("{address} needs a login: {why}"));
+                return Err(format!("{address} needs a login: {why}").into());
             }
             Err(Failure::Refused(why)) => why,
         };
@@ -81,12 +82,12 @@ impl Layout {
             info if info.field("cluster_enabled").map_or_else(|| info.is_before(3), |is| is == "0") => {
                 Ok(Self::single(&address))
             }
-            _ => Err(unknown),
+            _ => Err(unknown.into()),
         }
     }
 
     /// Parses a reply to CLUSTER SLOTS. `asked` is the address of the node that sent it.
-    fn parse(slots: &Value, asked: &str) -> Result<Self, String> {
+    fn parse(slots: &Value, asked: &str) -> Result<Self, CopyError> {
         let malformed = || format!("{asked}: the reply to CLUSTER SLOTS cannot be read");
         let ranges = slots.as_array().ok_or_else(malformed)?.iter().map(|range| parse_range(range, asked));
         let mut ranges: Vec<_> = ranges.collect::<Option<_>>().ok_or_else(malformed)?;
@@ -101,7 +102,9 @@ impl Layout {
             }
         }
         if !missing.is_empty() {
-            return Err(format!("in the cluster of {asked}, the slots {missing} have no master: assign them first"));
+            return Err(
+                format!("in the cluster of {asked}, the slots {missing} have no master: assign them first").into()
+            );
         }
         Ok(layout)
     }
@@ -174,6 +177,11 @@ mod tests {
         let layout = Layout::parse(&slots(&ranges), "seed:1").unwrap();
         assert_eq!(layout.masters, ["seed:1", "[::1]:2"]);
         assert_eq!(layout.owning(), [(0, Slot::FIRST), (1, Slot::new(100).unwrap())]);
-        assert!(Layout::parse(&slots(&ranges[..1]), "seed:1").unwrap_err().contains("slots 0-99 have no master"));
+        assert!(
+            Layout::parse(&slots(&ranges[..1]), "seed:1")
+                .unwrap_err()
+                .to_string()
+                .contains("slots 0-99 have no master")
+        );
     }
 }

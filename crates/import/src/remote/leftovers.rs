@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::batch::Batch;
+use crate::error::CopyError;
 use crate::key_command::{KeyName, show_key};
 use crate::remote::info::InfoFields;
 use crate::remote::link::page_of;
@@ -20,7 +21,7 @@ const GROWS_WITHIN: Duration = Duration::from_secs(2);
 const SCAN_COUNT: &[u8] = b"2000";
 
 /// Deletes and names the abandoned staging keys. A dry run only names them.
-pub(crate) fn remove(writer: &mut Writer<'_>, is_dry_run: bool) -> Result<(), String> {
+pub(crate) fn remove(writer: &mut Writer<'_>, is_dry_run: bool) -> Result<(), CopyError> {
     let (environment, address) = (writer.target.environment, writer.target.endpoint.address.clone());
     let found = match find(&mut writer.target) {
         Ok(found) if found.is_empty() => return Ok(()),
@@ -45,7 +46,7 @@ pub(crate) fn remove(writer: &mut Writer<'_>, is_dry_run: bool) -> Result<(), St
 }
 
 /// Scans all databases of all masters for staging keys.
-fn find(target: &mut Target<'_>) -> Result<BTreeSet<KeyName>, String> {
+fn find(target: &mut Target<'_>) -> Result<BTreeSet<KeyName>, CopyError> {
     let (environment, mut found) = (target.environment, BTreeSet::new());
     for (master, _) in target.layout.owning() {
         let link = target.link(master)?;
@@ -71,7 +72,7 @@ fn find(target: &mut Target<'_>) -> Result<BTreeSet<KeyName>, String> {
 }
 
 /// The number of elements in each key. Only the command for the key's type replies with a number.
-fn lengths(target: &mut Target<'_>, keys: &[KeyName]) -> Result<Vec<i64>, String> {
+fn lengths(target: &mut Target<'_>, keys: &[KeyName]) -> Result<Vec<i64>, CopyError> {
     let (mut batch, mut lengths) = (Batch::default(), vec![0; keys.len()]);
     for (at, (database, key)) in (0..).zip(keys) {
         CHUNK_COMMANDS.iter().for_each(|(.., length)| batch.push(*database, at, [*length, &key[..]]));

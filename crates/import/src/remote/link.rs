@@ -7,6 +7,8 @@ use std::io::{self, Read, Write};
 use resp::Value;
 use resp_client::{Input, auth_command};
 
+use crate::error::CopyError;
+
 /// How many bytes are read at once.
 const READ_BYTES: usize = 64 << 10;
 
@@ -30,12 +32,30 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// A message that names the server and the command.
-    pub(crate) fn describe(self, address: &str, command: &[u8]) -> String {
+    /// The error that names the server and the command.
+    pub(crate) fn describe(self, address: &str, command: &[u8]) -> CopyError {
         match self {
-            Self::Refused(why) => format!("{address} refuses {}: {why}", command.escape_ascii()),
-            Self::Lost(why) => why,
+            Self::Refused(reply) => {
+                CopyError::Refused { address: address.to_owned(), command: command.escape_ascii().to_string(), reply }
+            }
+            Self::Lost(why) => CopyError::Lost(why),
         }
+    }
+}
+
+impl From<Failure> for CopyError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Refused(why) => Self::Failed(why),
+            Failure::Lost(why) => Self::Lost(why),
+        }
+    }
+}
+
+/// After any other error than a plain refusal, the connection is of no more use.
+impl From<CopyError> for Failure {
+    fn from(error: CopyError) -> Self {
+        Self::Lost(error.to_string())
     }
 }
 
@@ -94,19 +114,19 @@ impl Link {
     }
 
     /// Sends one command and waits for its reply. An error names the server and the command.
-    pub(crate) fn ask(&mut self, words: &[&[u8]]) -> Result<Value, String> {
+    pub(crate) fn ask(&mut self, words: &[&[u8]]) -> Result<Value, CopyError> {
         self.call(words).map_err(|why| why.describe(&self.address, words[0]))
     }
 
     /// Converts a reply that is an array of strings. Fails for any other reply.
-    pub(crate) fn texts(&self, reply: &Value) -> Result<Vec<Vec<u8>>, String> {
+    pub(crate) fn texts(&self, reply: &Value) -> Result<Vec<Vec<u8>>, CopyError> {
         let texts =
             reply.as_array().and_then(|items| items.iter().map(|item| Some(item.as_bytes()?.to_vec())).collect());
-        texts.ok_or_else(|| format!("{}: a list of texts was expected", self.address))
+        texts.ok_or_else(|| format!("{}: a list of texts was expected", self.address).into())
     }
 
     /// Selects a database, unless it is selected already.
-    pub(crate) fn select(&mut self, database: u8) -> Result<(), String> {
+    pub(crate) fn select(&mut self, database: u8) -> Result<(), CopyError> {
         if self.database != database {
             self.ask(&[b"SELECT", database.to_string().as_bytes()])?;
             self.database = database;
@@ -115,10 +135,10 @@ impl Link {
     }
 
     /// Asks a node of a Cairn cluster for the databases that its proxy clients have. Other servers ignore or refuse that.
-    pub(crate) fn open_proxy_databases(&mut self) -> Result<(), String> {
+    pub(crate) fn open_proxy_databases(&mut self) -> Result<(), CopyError> {
         match self.call(&[b"CLIENT", b"CAPA", b"proxy-databases"]) {
             Ok(_) | Err(Failure::Refused(_)) => Ok(()),
-            Err(Failure::Lost(why)) => Err(why),
+            Err(Failure::Lost(why)) => Err(CopyError::Lost(why)),
         }
     }
 
@@ -135,26 +155,26 @@ impl Link {
     }
 
     /// Whether the server is a Cairn node with a `proxy-port`. False if it does not tell.
-    pub(crate) fn has_proxy_port(&mut self) -> Result<bool, String> {
+    pub(crate) fn has_proxy_port(&mut self) -> Result<bool, CopyError> {
         match self.call(&[b"CONFIG", b"GET", b"proxy-port"]) {
             Ok(reply) => Ok(self.texts(&reply).is_ok_and(|texts| texts.get(1).is_some_and(|port| port != b"0"))),
             Err(Failure::Refused(_)) => Ok(false),
-            Err(Failure::Lost(why)) => Err(why),
+            Err(Failure::Lost(why)) => Err(CopyError::Lost(why)),
         }
     }
 
     /// Sends a command for each key in one pipeline, and returns the replies, error replies included.
-    pub(crate) fn ask_for_each(&mut self, command: &[&[u8]], keys: &[Vec<u8>]) -> Result<Vec<Value>, String> {
+    pub(crate) fn ask_for_each(&mut self, command: &[&[u8]], keys: &[Vec<u8>]) -> Result<Vec<Value>, CopyError> {
         keys.iter().for_each(|key| resp::write_command(&mut self.out, [command, &[key]].concat()));
         let replies = self.flush().and_then(|()| keys.iter().map(|_| self.reply()).collect());
         replies.map_err(|error| self.lost(&error))
     }
 
     /// Builds the message for an I/O error on this connection.
-    pub(crate) fn lost(&self, error: &io::Error) -> String {
+    pub(crate) fn lost(&self, error: &io::Error) -> CopyError {
         let is_closed = matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::UnexpectedEof);
         let why = if is_closed { "the server has closed it".to_owned() } else { error.to_string() };
-        format!("the connection to {} is lost: {why}", self.address)
+        CopyError::Lost(format!("the connection to {} is lost: {why}", self.address))
     }
 
     /// Sends one command and waits for its reply. No other command may be waiting for a reply.
@@ -164,26 +184,26 @@ impl Link {
     pub fn call(&mut self, words: &[&[u8]]) -> Result<Value, Failure> {
         resp::write_command(&mut self.out, words);
         let replied = self.flush().and_then(|()| self.reply());
-        match replied.map_err(|error| Failure::Lost(self.lost(&error)))? {
+        match replied.map_err(|error| self.lost(&error))? {
             Value::Error(line) => Err(Failure::Refused(String::from_utf8_lossy(&line).into_owned())),
             value => Ok(value),
         }
     }
 
     /// Sends a command whose reply is not RESP. [`Self::line`] and [`Self::bytes`] read it.
-    pub(crate) fn send_command(&mut self, words: &[&[u8]]) -> Result<(), String> {
+    pub(crate) fn send_command(&mut self, words: &[&[u8]]) -> Result<(), CopyError> {
         resp::write_command(&mut self.out, words);
         self.send(&[])
     }
 
     /// Sends bytes as they are.
-    pub(crate) fn send(&mut self, bytes: &[u8]) -> Result<(), String> {
+    pub(crate) fn send(&mut self, bytes: &[u8]) -> Result<(), CopyError> {
         self.out.extend_from_slice(bytes);
         self.flush().map_err(|error| self.lost(&error))
     }
 
     /// Reads the next non-empty line.
-    pub(crate) fn line(&mut self) -> Result<String, String> {
+    pub(crate) fn line(&mut self) -> Result<String, CopyError> {
         loop {
             match self.input.take_line() {
                 Some(line) => return Ok(line),
@@ -194,7 +214,7 @@ impl Link {
     }
 
     /// Reads the next bytes: at least one, and at most `count_max`.
-    pub(crate) fn bytes(&mut self, count_max: u64) -> Result<Vec<u8>, String> {
+    pub(crate) fn bytes(&mut self, count_max: u64) -> Result<Vec<u8>, CopyError> {
         loop {
             match self.input.take_bytes(count_max) {
                 Some(bytes) => return Ok(bytes),
@@ -235,12 +255,12 @@ impl Link {
 
     /// Reads the next reply, and returns it with the `number` that its command was pushed with. `None` if all replies
     /// have arrived.
-    pub(crate) fn next(&mut self) -> Result<Option<(u64, Value)>, String> {
+    pub(crate) fn next(&mut self) -> Result<Option<(u64, Value)>, CopyError> {
         while let Some(waiting) = self.waiting.pop_front() {
             match (waiting, self.reply().map_err(|error| self.lost(&error))?) {
                 (Some(number), value) => return Ok(Some((number, value))),
                 (None, Value::Error(line)) => {
-                    return Err(format!("{} refuses SELECT: {}", self.address, String::from_utf8_lossy(&line)));
+                    return Err(format!("{} refuses SELECT: {}", self.address, String::from_utf8_lossy(&line)).into());
                 }
                 (None, _) => (),
             }

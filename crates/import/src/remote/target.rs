@@ -9,6 +9,7 @@ use slot::Slot;
 
 use crate::batch::{Batch, Command};
 use crate::environment::Environment;
+use crate::error::CopyError;
 use crate::key_command::{KeyName, show_key};
 use crate::remote::info::InfoFields;
 use crate::remote::layout::{Endpoint, Layout, node_address};
@@ -31,7 +32,7 @@ const TIMEOUT_MS_MIN: u64 = 900;
 const CHECK_COMMANDS: [&str; 5] = ["exists", "llen", "scard", "zcard", "hlen"];
 
 /// The callback for the final reply to a command. An error aborts the batch.
-pub(crate) type OnReply<'a> = dyn FnMut(&Command<'_>, Value) -> Result<(), String> + 'a;
+pub(crate) type OnReply<'a> = dyn FnMut(&Command<'_>, Value) -> Result<(), CopyError> + 'a;
 
 /// The connections to the masters of the target.
 pub(crate) struct Target<'a> {
@@ -53,7 +54,7 @@ impl<'a> Target<'a> {
         endpoint: &'a Endpoint,
         is_single: bool,
         environment: &'a dyn Environment,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, CopyError> {
         let layout = match is_single {
             true => Layout::single(&endpoint.address),
             false => endpoint.layout()?,
@@ -64,7 +65,7 @@ impl<'a> Target<'a> {
     }
 
     /// The connection to the master with this index in `layout`.
-    pub(crate) fn link(&mut self, master: usize) -> Result<&mut Link, String> {
+    pub(crate) fn link(&mut self, master: usize) -> Result<&mut Link, CopyError> {
         let now_ms = self.environment.now_ms();
         let has_paused =
             self.used_ms.insert(master, now_ms).is_some_and(|used_ms| now_ms.abs_diff(used_ms) >= TIMEOUT_MS_MIN);
@@ -88,23 +89,23 @@ impl<'a> Target<'a> {
     }
 
     /// The connection to one of the masters.
-    pub(crate) fn any_link(&mut self) -> Result<&mut Link, String> {
+    pub(crate) fn any_link(&mut self) -> Result<&mut Link, CopyError> {
         self.link(self.layout.owner(Slot::FIRST))
     }
 
     /// The INFO of one master; `None` if the user may not call INFO. A copy does not depend on it.
-    pub(crate) fn info(&mut self) -> Result<Option<InfoFields>, String> {
+    pub(crate) fn info(&mut self) -> Result<Option<InfoFields>, CopyError> {
         let link = self.any_link()?;
         match link.call(&[b"INFO"]) {
             Ok(reply) => InfoFields::of(&reply, link.address()).map(Some),
             Err(Failure::Refused(_)) => Ok(None),
-            Err(Failure::Lost(why)) => Err(why),
+            Err(Failure::Lost(why)) => Err(CopyError::Lost(why)),
         }
     }
 
     /// Fails unless each master accepts writes, and lets the user check them. Changes nothing. `slots_from` is the first
     /// slot that the copy writes to. Returns whether the user's ACL rules allow writing all keys.
-    pub(crate) fn check_writable(&mut self, slots_from: Slot) -> Result<bool, String> {
+    pub(crate) fn check_writable(&mut self, slots_from: Slot) -> Result<bool, CopyError> {
         let (mut probes, mut checks) = (Batch::default(), Batch::default());
         for (_, slot) in self.layout.owning() {
             // The probe key does not exist, so SET with XX writes nothing.
@@ -124,14 +125,17 @@ impl<'a> Target<'a> {
                 has_all_keys = false;
                 Ok(())
             }
-            Some(why) => Err(format!("{address} takes no writes{}: {why}", master.as_deref().unwrap_or_default())),
+            Some(why) => {
+                Err(format!("{address} takes no writes{}: {why}", master.as_deref().unwrap_or_default()).into())
+            }
             None => Ok(()),
         })?;
         self.run(&checks, &mut |_, reply| match reply.as_error().map(String::from_utf8_lossy) {
             Some(why) if why.starts_with("NOPERM") && why.contains("' command") => Err(format!(
                 "{address} does not let the user check a copy: {why}. Give the user +{}",
                 CHECK_COMMANDS.join(" +")
-            )),
+            )
+            .into()),
             // Only the permissions for the commands matter here. The real checks fail at any error.
             _ => Ok(()),
         })?;
@@ -139,7 +143,7 @@ impl<'a> Target<'a> {
     }
 
     /// How many keys a database has on all masters together. Fails if the target lacks the database.
-    pub(crate) fn key_count(&mut self, database: u8) -> Result<u64, String> {
+    pub(crate) fn key_count(&mut self, database: u8) -> Result<u64, CopyError> {
         for _ in 0..TRIES_MAX {
             let count = self.sum_key_counts(database)?;
             // A former master answers DBSIZE too, and a new one may count two shards.
@@ -147,14 +151,14 @@ impl<'a> Target<'a> {
                 return Ok(count);
             }
         }
-        Err(format!("the masters of {} keep changing, so its keys cannot be counted", self.endpoint.address))
+        Err(format!("the masters of {} keep changing, so its keys cannot be counted", self.endpoint.address).into())
     }
 
-    fn sum_key_counts(&mut self, database: u8) -> Result<u64, String> {
+    fn sum_key_counts(&mut self, database: u8) -> Result<u64, CopyError> {
         let mut count = 0;
         for (master, slot) in self.layout.owning() {
             self.link(master)?.select(database).map_err(|why| {
-                let advice = match why.contains("NOPERM") {
+                let advice = match why.is_denied() {
                     true => "Give the user +select".to_owned(),
                     false => format!("A cluster needs cluster-databases {}, or a proxy-port", database + 1),
                 };
@@ -169,7 +173,7 @@ impl<'a> Target<'a> {
     }
 
     /// Asks a cluster for its masters again. Returns whether they have changed.
-    fn update_layout(&mut self) -> Result<bool, String> {
+    fn update_layout(&mut self) -> Result<bool, CopyError> {
         if !self.layout.is_cluster {
             return Ok(false);
         }
@@ -178,7 +182,7 @@ impl<'a> Target<'a> {
     }
 
     /// For each of these keys, whether the target has it.
-    pub(crate) fn has_keys<'k>(&mut self, keys: impl Iterator<Item = &'k KeyName>) -> Result<Vec<bool>, String> {
+    pub(crate) fn has_keys<'k>(&mut self, keys: impl Iterator<Item = &'k KeyName>) -> Result<Vec<bool>, CopyError> {
         let (mut batch, mut found) = (Batch::default(), Vec::new());
         for (database, key) in keys {
             batch.push(*database, found.len() as u64, [b"EXISTS", &key[..]]);
@@ -215,10 +219,10 @@ impl<'a> Target<'a> {
             let master = self.layout.owner(slot);
             let reply = self.run_alone(master, &command, false).and_then(|reply| self.retry(master, &command, reply));
             tries += 1;
-            match reply.map_err(Failure::Lost)? {
+            match reply? {
                 Value::Error(line) if line.starts_with(b"READONLY") && self.layout.is_cluster && tries < TRIES_MAX => {
                     self.environment.pause(RETRY_AFTER);
-                    self.update_layout().map_err(Failure::Lost)?;
+                    self.update_layout()?;
                 }
                 Value::Error(line) => return Err(Failure::Refused(String::from_utf8_lossy(&line).into_owned())),
                 reply => return Ok(reply),
@@ -227,7 +231,7 @@ impl<'a> Target<'a> {
     }
 
     /// Runs commands whose first argument is a key. `on_reply` sees every reply that arrives, also after an error.
-    pub(crate) fn run(&mut self, batch: &Batch, on_reply: &mut OnReply<'_>) -> Result<(), String> {
+    pub(crate) fn run(&mut self, batch: &Batch, on_reply: &mut OnReply<'_>) -> Result<(), CopyError> {
         let commands: Vec<Command<'_>> = batch.iter().collect();
         let mut before = Ordering::Any;
         for (at, command) in commands.iter().enumerate() {
@@ -251,7 +255,7 @@ impl<'a> Target<'a> {
 
     /// Sends the queued commands to each master, reads all replies, and retries commands where necessary. Returns the
     /// first error.
-    fn drain(&mut self, commands: &[Command<'_>], on_reply: &mut OnReply<'_>) -> Result<(), String> {
+    fn drain(&mut self, commands: &[Command<'_>], on_reply: &mut OnReply<'_>) -> Result<(), CopyError> {
         let (mut outcome, mut replies) = (Ok(()), Vec::new());
         // Send to all masters first, so that they work in parallel.
         let sent: Vec<_> =
@@ -263,7 +267,7 @@ impl<'a> Target<'a> {
                 }
                 Ok(())
             });
-            let read = read.map_err(|why| why + &long_value(commands));
+            let read = read.map_err(|why| CopyError::Lost(format!("{why}{}", long_value(commands))));
             outcome = outcome.and(read);
         }
         for (master, command, reply) in replies {
@@ -275,7 +279,7 @@ impl<'a> Target<'a> {
     }
 
     /// Retries a command while its reply is a redirection or a transient error. Returns the last reply.
-    fn retry(&mut self, mut master: usize, command: &Command<'_>, mut reply: Value) -> Result<Value, String> {
+    fn retry(&mut self, mut master: usize, command: &Command<'_>, mut reply: Value) -> Result<Value, CopyError> {
         for _ in 0..TRIES_MAX {
             let Some(error) = reply.as_error().map(String::from_utf8_lossy) else { break };
             let mut asks = false;
@@ -296,7 +300,7 @@ impl<'a> Target<'a> {
         Ok(reply)
     }
 
-    fn run_alone(&mut self, master: usize, command: &Command<'_>, asks: bool) -> Result<Value, String> {
+    fn run_alone(&mut self, master: usize, command: &Command<'_>, asks: bool) -> Result<Value, CopyError> {
         let link = self.link(master)?;
         // SELECT must come BEFORE ASKING, because ASKING applies only to the next command.
         link.select(command.database)?;

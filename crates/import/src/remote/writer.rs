@@ -9,6 +9,7 @@ use resp::Value;
 
 use crate::Report;
 use crate::batch::Batch;
+use crate::error::CopyError;
 use crate::key_command::{KeyName, created, may_have_expired, show_key};
 use crate::remote::target::Target;
 use crate::staging::is_staged;
@@ -60,7 +61,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Sends commands that create, extend, rename or delete keys.
-    pub(crate) fn write(&mut self, batch: &Batch) -> Result<(), String> {
+    pub(crate) fn write(&mut self, batch: &Batch) -> Result<(), CopyError> {
         let Self { target, existing, written, kept, staged, has_begun, expiring_hash } = self;
         *has_begun |= !batch.is_empty();
         let (address, environment) = (target.endpoint.address.clone(), target.environment);
@@ -82,17 +83,18 @@ impl<'a> Writer<'a> {
                         kept.insert((command.database, key.to_vec()));
                     }
                     Outcome::Exists => {
-                        return Err(format!("another client has created the key {} on {address}", shown()));
+                        return Err(format!("another client has created the key {} on {address}", shown()).into());
                     }
                     Outcome::NotReplaced => not_replaced.push(command.database, 0, [b"DEL", key]),
                     Outcome::TooShort if may_have_expired(None, expiring_hash.as_deref(), environment.now_ms()) => (),
-                    Outcome::TooShort => return Err(lost_chunks(&address, &shown())),
+                    Outcome::TooShort => return Err(lost_chunks(&address, &shown()).into()),
                     Outcome::Refused(line) => {
                         return Err(format!(
                             "{address} refuses the key {}: {}",
                             shown(),
                             String::from_utf8_lossy(line)
-                        ));
+                        )
+                        .into());
                     }
                     Outcome::Other if arguments.name() == b"DEL" => {
                         staged.remove(&(command.database, key.to_vec()));
@@ -118,10 +120,11 @@ impl<'a> Writer<'a> {
 
     /// Deletes the staging keys of a failed copy, and builds its error message, which says what was changed. `again`
     /// holds the advice on flags for the next attempt.
-    pub(crate) fn failure(&mut self, why: &str, again: &str) -> String {
+    pub(crate) fn failure(&mut self, why: &CopyError, again: &str) -> CopyError {
         if !self.has_begun {
             return unchanged(why);
         }
+        let why = why.to_string();
         let why = why.trim_end_matches('.');
         let keys = Report::show_keys(self.written.clone());
         let mut deletions = Batch::default();
@@ -134,7 +137,7 @@ impl<'a> Writer<'a> {
         let left: String = self.staged.iter().map(left).collect();
         format!(
             "the copy is INCOMPLETE: {why}. Keys written so far: {keys}.{left} Remove the cause, and run the command again {again}"
-        )
+        ).into()
     }
 }
 
@@ -194,9 +197,9 @@ fn lost_chunks(address: &str, key: &str) -> String {
     )
 }
 
-/// Builds the error message of a copy that failed before it wrote anything.
-pub(crate) fn unchanged(why: &str) -> String {
-    format!("{}. Nothing was changed", why.trim_end_matches('.'))
+/// Builds the error of a copy that failed before it wrote anything.
+pub(crate) fn unchanged(why: &CopyError) -> CopyError {
+    format!("{}. Nothing was changed", why.to_string().trim_end_matches('.')).into()
 }
 
 /// The keys of the source that the target has already.
@@ -209,7 +212,7 @@ pub(crate) struct Conflicts {
 
 impl Conflicts {
     /// Checks which of these keys exist in the target, and records them as conflicts.
-    pub(crate) fn find(&mut self, target: &mut Target<'_>, keys: &[KeyName]) -> Result<(), String> {
+    pub(crate) fn find(&mut self, target: &mut Target<'_>, keys: &[KeyName]) -> Result<(), CopyError> {
         for ((database, key), _) in keys.iter().zip(target.has_keys(keys.iter())?).filter(|(_, exists)| *exists) {
             *self.counts.entry(*database).or_default() += 1;
             if self.first.len() < NAMED_MAX {
@@ -220,11 +223,12 @@ impl Conflicts {
     }
 
     /// Fails if there are conflicts. `hint` names the flags that allow them.
-    pub(crate) fn refuse(&self, address: &str, hint: &str) -> Result<(), String> {
+    pub(crate) fn refuse(&self, address: &str, hint: &str) -> Result<(), CopyError> {
         match self.counts.values().sum::<u64>() {
             0 => Ok(()),
             count => {
-                Err(format!("{address} has {count} of the keys already, such as {}: {hint}", self.first.join(", ")))
+                Err(format!("{address} has {count} of the keys already, such as {}: {hint}", self.first.join(", "))
+                    .into())
             }
         }
     }

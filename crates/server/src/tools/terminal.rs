@@ -61,7 +61,7 @@ impl Terminal {
 
     /// Shows progress. Fails if the operator has pressed Ctrl-C.
     pub(crate) fn step(&self, stage: &str, done: u64, total: u64) -> anyhow::Result<()> {
-        self.advance(stage, done, total).map_err(anyhow::Error::msg)
+        self.advance(stage, done, total).map_err(anyhow::Error::new)
     }
 }
 

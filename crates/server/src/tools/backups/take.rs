@@ -137,7 +137,7 @@ impl BackupJob<'_> {
         loop {
             self.check_upload();
             self.publish(&running.saved);
-            terminal.check_interrupt().map_err(anyhow::Error::msg)?;
+            terminal.check_interrupt()?;
             match OpenBackup::begin_with_retries(&mut self.source, directory) {
                 Ok(next) => return Ok(Some(next)),
                 Err(CopyError::NoLeader(why)) if self.source.has_any_leader() => {

@@ -26,7 +26,7 @@ pub(crate) fn verify(arguments: &VerifyArguments, terminal: &Terminal) -> anyhow
             }),
             None => check(backup, arguments.replay, terminal),
         };
-        terminal.check_interrupt().map_err(anyhow::Error::msg)?;
+        terminal.check_interrupt()?;
         let name = match (&arguments.store, backup.path.file_name()) {
             (Some(url), Some(folder)) => format!("{}/{}", url.trim_end_matches('/'), folder.display()),
             _ => backup.path.display().to_string(),
