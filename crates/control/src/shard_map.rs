@@ -94,6 +94,16 @@ impl ControlPlane {
         }
     }
 
+    /// Whether this is a server on its own: without a cluster, `initial-members`, or peers from `REPLICAOF`.
+    pub fn stands_alone(&self) -> bool {
+        !self.config.current().has_peers() && !self.is_peered()
+    }
+
+    /// Whether this is one of several servers with a single shard, or is set up to become one.
+    pub(crate) fn is_replicated_server(&self) -> bool {
+        self.single_shard().is_some() && !self.stands_alone()
+    }
+
     /// Whether this node may have to forward commands: it is in a cluster, or shares its shard with other servers.
     pub fn has_peers(&self) -> bool {
         self.cluster().is_some() || self.config.current().initial_members.len() > 1 || self.is_peered()

@@ -126,7 +126,7 @@ async fn guard_process(node: Arc<ControlPlane>, mut status: watch::Receiver<Stat
         return;
     };
     let voters = known.voters.len();
-    if node.process.member_index.is_none() && !node.is_peered() {
+    if node.stands_alone() {
         if voters > 1 {
             node.fail(format!(
                 "the directory holds one of {voters} voters of a shard, and the others cannot reach it: start it with initial-members"

@@ -248,9 +248,9 @@ impl Node {
         self.frontend.pending_restart()
     }
 
-    /// Whether this server shares its shard with servers that have joined at run time, without `initial-members`.
-    pub fn is_peered(&self) -> bool {
-        self.control.is_peered()
+    /// Whether this is a server on its own: without a cluster, `initial-members`, or peers from `REPLICAOF`.
+    pub fn stands_alone(&self) -> bool {
+        self.control.stands_alone()
     }
 
     /// Whether any of the node's replicas was ever written to.

@@ -44,7 +44,7 @@ pub(crate) fn refuse_after_restore(settings: &Settings) -> anyhow::Result<()> {
 /// Compares the directive with that of the last start. Called before clients are admitted.
 pub(crate) async fn at_start(node: &Node, config: &Config) -> anyhow::Result<()> {
     let settings = config.current();
-    if settings.has_peers() || node.is_peered() {
+    if !node.stands_alone() {
         return Ok(());
     }
     let path = Path::new(&settings.dir).join(FILE);

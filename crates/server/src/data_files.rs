@@ -42,7 +42,7 @@ pub(crate) async fn load(node: &Node, settings: &Settings, given: GivenDirective
     let obstacle = match () {
         () if node.follows() => Some("this server replicates from another one"),
         () if node.has_data() && !is_unfinished => Some("this server has data of its own"),
-        () if settings.has_peers() || node.is_peered() => Some("this node does not stand alone"),
+        () if !node.stands_alone() => Some("this node does not stand alone"),
         () => None,
     };
     if let Some(obstacle) = obstacle {

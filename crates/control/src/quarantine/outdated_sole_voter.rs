@@ -48,9 +48,8 @@ pub(crate) async fn check_at_start(
     identity: &Identity,
 ) -> io::Result<u64> {
     let (group, local, acknowledged) = (identity.group, identity.replica, &node.quarantine.acknowledged);
-    let has_peers = node.is_peered() || node.process.member_index.is_some();
     // If the notes name other voters, stale_directory.rs asks those.
-    if !(has_peers || acknowledged.is_copied(group)) || acknowledged.voters(group).len() > 1 {
+    if !(node.is_replicated_server() || acknowledged.is_copied(group)) || acknowledged.voters(group).len() > 1 {
         return Ok(0);
     }
     // Ignore a damaged log here: opening the group reports the damage.
@@ -112,7 +111,7 @@ pub(crate) async fn stop_outdated_leader(
     transport: &PeerTransport,
     identity: &Identity,
 ) {
-    if node.cluster().is_some() || !(node.is_peered() || node.process.member_index.is_some()) {
+    if !node.is_replicated_server() {
         return;
     }
     let Ok(members) = StoredMembers::read(store, identity.group).await else { return };

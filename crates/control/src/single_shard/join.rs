@@ -192,7 +192,7 @@ async fn ask_all(transport: &PeerTransport, me: &Member, known: &[String]) -> Re
 /// Answers a server that asks for admission.
 pub(crate) fn admit(node: &ControlPlane, member: Member) -> Answer {
     let home = node.home();
-    let has_peers = node.is_peered() || node.cluster().is_none() && node.process.member_index.is_some();
+    let has_peers = node.is_replicated_server();
     let (Some(group), Some(identity), true) = (home.group(), node.local.identity(), has_peers) else {
         return Answer::Refused("this server has no peers, or is not ready yet".to_owned());
     };

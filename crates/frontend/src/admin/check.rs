@@ -92,7 +92,7 @@ fn finding(node: &Service, control::Finding { member, verdict }: control::Findin
             ("differs", format!("differs from its master{place}"), keys.into_iter().map(name).collect())
         }
     };
-    let address = if !member.is_vote_only { node.control.client_address(&member) } else { member.peer_address };
+    let address = if member.is_vote_only { member.peer_address } else { node.control.client_address(&member) };
     Finding { address, kind: kind.to_owned(), text, keys }
 }
 

@@ -168,7 +168,7 @@ fn of_tls_files(node: &Service) -> Option<Problem> {
     let (_, status) = (node.process.certificates)().into_iter().find(|(name, _)| *name == TLS_FILES_STATUS)?;
     let (text, advice) = match status.as_str() {
         "err" => ("could not start again, because its TLS files do not load", "repair the file that its log names"),
-        "untrusted" if node.config.current().has_peers() || node.control.is_peered() => (
+        "untrusted" if !node.control.stands_alone() => (
             "could not reconnect to other nodes, because none of its CAs has signed its certificate",
             "correct tls-ca-cert-file or tls-cert-file there",
         ),

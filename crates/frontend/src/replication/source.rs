@@ -84,7 +84,7 @@ impl Service {
             return Ok(false);
         }
         self.stop_following().await;
-        let has_others = self.control.is_peered() || self.config.current().has_peers();
+        let has_others = !self.control.stands_alone();
         if has_others && self.logged_source().as_ref() != Some(&address) {
             // Record the source in the shard's log BEFORE replying: the next leader has to know the source.
             let begun = Loader::begin_staged_copy(Arc::clone(&self.control), format!("{SCHEME}{address}")).await;
