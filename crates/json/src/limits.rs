@@ -41,6 +41,10 @@ pub(crate) struct Budget {
     working_bytes: usize,
     /// The context allows fewer steps than the document.
     is_brief: bool,
+    /// The worst case for the searches with long regular expressions. Apply has no limit for these, because earlier
+    /// versions had none.
+    pub(crate) search_steps: u64,
+    search_steps_max: u64,
 }
 
 impl Budget {
@@ -50,6 +54,8 @@ impl Budget {
             result_bytes: RESULT_BYTES_MAX,
             working_bytes: usize::MAX,
             is_brief: false,
+            search_steps: 0,
+            search_steps_max: u64::MAX,
         }
     }
 
@@ -57,7 +63,24 @@ impl Budget {
     pub(crate) fn for_read(size: usize, context: &Context) -> Self {
         let usual = Self::for_document(size);
         let steps = usual.steps.min(context.steps_max.saturating_mul(STEPS_PER_LOOKUP));
-        Self { steps, working_bytes: context.working_bytes_max, is_brief: steps < usual.steps, ..usual }
+        let is_brief = steps < usual.steps;
+        let search_steps_max = if is_brief { steps as u64 } else { u64::MAX };
+        Self { steps, working_bytes: context.working_bytes_max, is_brief, search_steps_max, ..usual }
+    }
+
+    /// The same for the leader's trial of a write.
+    pub(crate) fn for_estimate(size: usize) -> Self {
+        Self { search_steps_max: module_api::WRITE_STEPS_MAX, ..Self::for_document(size) }
+    }
+
+    /// Accounts for a search with a long regular expression.
+    pub(crate) fn spend_on_search(&mut self, steps: u64) -> Outcome {
+        self.search_steps = self.search_steps.saturating_add(steps);
+        if self.search_steps > self.search_steps_max { Err(self.exhausted().into()) } else { Ok(()) }
+    }
+
+    const fn exhausted(&self) -> &'static str {
+        if self.is_brief { TOO_SLOW } else { TOO_MUCH_WORK }
     }
 
     /// Accounts for memory that the command is about to allocate.
@@ -67,7 +90,7 @@ impl Budget {
     }
 
     pub(crate) fn spend(&mut self, steps: usize) -> Outcome {
-        self.steps = self.steps.checked_sub(steps).ok_or(if self.is_brief { TOO_SLOW } else { TOO_MUCH_WORK })?;
+        self.steps = self.steps.checked_sub(steps).ok_or_else(|| self.exhausted())?;
         Ok(())
     }
 

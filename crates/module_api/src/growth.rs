@@ -58,7 +58,7 @@ pub enum GrowthRule {
 }
 
 /// The most steps that one write may take. Every replica and every replay repeats them.
-const WRITE_STEPS_MAX: u64 = 500_000_000;
+pub const WRITE_STEPS_MAX: u64 = 500_000_000;
 
 /// For an [`EstimateFn`]: returns `None`, and has the call refused, if it would take too many steps. A step is about the
 /// work of reading one element.

@@ -25,7 +25,7 @@ pub use budget::{Budget, BudgetCheck, MemoryCheck};
 pub use command::{Command, Handler, Keys, ReadFn, Rewrite, WriteFn};
 pub use error::{Error, NO_MEMORY, Outcome, TOO_SLOW};
 pub use fields::Fields;
-pub use growth::{EstimateFn, Growth, GrowthRule, SizeFn, TABLE_COPIES, limit_work};
+pub use growth::{EstimateFn, Growth, GrowthRule, SizeFn, TABLE_COPIES, WRITE_STEPS_MAX, limit_work};
 pub use query::{Cursor, Query, QueryHost, Record, Records, Scope};
 pub use reply::write_fields;
 

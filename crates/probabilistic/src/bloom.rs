@@ -97,6 +97,12 @@ impl BloomFilter {
         self.layers.iter().map(|layer| layer.item_count).sum()
     }
 
+    /// About how many layers the filter has with this many new items. Layers of growing sizes are too few to count.
+    fn layer_count_after(&self, item_count: u64) -> u64 {
+        let is_linear = self.scales() && self.expansion == 1;
+        self.layers.len() as u64 + if is_linear { item_count / self.last().capacity.max(1) } else { 0 }
+    }
+
     fn scales(&self) -> bool {
         self.flags & NON_SCALING == 0
     }

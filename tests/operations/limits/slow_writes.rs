@@ -81,3 +81,25 @@ fn a_transaction_of_many_slow_writes_is_discarded() {
     assert!(reply.is_error("EXECABORT") && reply.text().contains("for too long"), "{reply:?}");
     assert_eq!(client.run("INCR a"), Value::Integer(1));
 }
+
+#[test]
+fn many_items_for_a_bloom_filter_of_many_layers_are_refused() {
+    let server = Server::start(&[]);
+    let mut client = server.client();
+    let items = |count| (0..count).fold(String::new(), |line, item| line + &format!(" {item}"));
+    assert_refused(&client.run(&format!("BF.INSERT f CAPACITY 100 EXPANSION 1 ITEMS{}", items(100_000))));
+    assert_eq!(client.run("BF.RESERVE f 0.01 100 EXPANSION 1"), Value::ok());
+    assert_refused(&client.run(&format!("BF.MADD f{}", items(100_000))));
+    assert_eq!(client.run(&format!("BF.MADD f{}", items(5000))).elements().len(), 5000);
+}
+
+#[test]
+fn a_write_with_a_slow_regular_expression_is_refused() {
+    let server = Server::start(&[]);
+    let mut client = server.client();
+    let delete = r#"JSON.DEL j $[?(@=~"(a{1,100}){1,50}b")]"#;
+    assert_eq!(client.run(&format!(r#"JSON.SET j $ ["{}"]"#, "a".repeat(1_000_000))), Value::ok());
+    assert_refused(&client.run(delete));
+    assert_eq!(client.run(r#"JSON.SET j $ ["aab"]"#), Value::ok());
+    assert_eq!(client.run(delete), Value::Integer(1));
+}

@@ -1,7 +1,7 @@
 //! The growth of writes. A path with several matches stores its value once for each.
 
 use keyspace::{Context, Keyspace};
-use module_api::{Growth, GrowthRule};
+use module_api::{Growth, GrowthRule, limit_work};
 use resp::Arguments;
 
 use super::target::root;
@@ -49,7 +49,9 @@ fn estimate(
     let root = root(keyspace, context, arguments.get(key_at)?).ok()??;
     // A float of three characters takes nine bytes.
     let value_bytes: usize = arguments.between(key_at + 2..end).map(|text| 16 + 3 * text.len()).sum();
-    let (count, match_bytes) = path::measure(&selectors, root, &mut Budget::for_document(root.size() + value_bytes));
+    let mut budget = Budget::for_estimate(root.size() + value_bytes);
+    let (count, match_bytes) = path::measure(&selectors, root, &mut budget);
+    limit_work(context, budget.search_steps)?;
     // The vector of matches grows by doubling, and the limit of a document does not count its indexes.
     Some(2 * match_bytes + count.saturating_mul(value_bytes).min(2 * DOCUMENT_BYTES_MAX))
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use module_api::Outcome;
 use regex::{Error, Regex, RegexBuilder};
+use regex_syntax::hir::{Hir, HirKind};
 
 use super::syntax::Operator;
 use crate::limits::Budget;
@@ -16,11 +17,22 @@ const REGEX_LIMITS: [(usize, usize, usize); 2] = [(64 << 10, 2 << 10, 4), (4 << 
 /// How many compiled patterns a query keeps.
 const REGEXES_MAX: usize = 64;
 
-/// The compiled patterns of one query, each with its cost of a search. `None` for an invalid pattern, which matches
-/// nothing, as in Redis.
+/// A pattern that expands to more characters than this is long.
+const SHORT_POSITIONS_MAX: u64 = 256;
+const STEPS_PER_POSITION: u64 = 4;
+
+struct Pattern {
+    regex: Regex,
+    /// The cost of each 16 bytes of a string that is searched.
+    search_steps: usize,
+    /// A search may have to follow this many positions of the pattern at once.
+    position_count: u64,
+}
+
+/// The compiled patterns of one query. `None` for an invalid pattern, which matches nothing, as in Redis.
 #[derive(Default)]
 pub(super) struct Comparer {
-    regexes: BTreeMap<Vec<u8>, Option<(Regex, usize)>>,
+    regexes: BTreeMap<Vec<u8>, Option<Pattern>>,
 }
 
 impl Comparer {
@@ -60,8 +72,12 @@ impl Comparer {
             }
             self.regexes.insert(pattern.to_vec(), compile(as_str(pattern), budget)?);
         }
-        let Some((regex, steps)) = &self.regexes[pattern] else { return Ok(false) };
-        budget.spend(steps * (1 + text.len() / 16))?;
+        let Some(Pattern { regex, search_steps, position_count }) = &self.regexes[pattern] else { return Ok(false) };
+        budget.spend(search_steps * (1 + text.len() / 16))?;
+        if *position_count > SHORT_POSITIONS_MAX {
+            let length = text.len() as u64;
+            budget.spend_on_search(STEPS_PER_POSITION * length * length.min(*position_count))?;
+        }
         Ok(regex.is_match(as_str(text)))
     }
 }
@@ -70,15 +86,28 @@ fn as_str(string: &[u8]) -> &str {
     str::from_utf8(string).expect("strings of documents and paths are UTF-8")
 }
 
-fn compile(pattern: &str, budget: &mut Budget) -> Outcome<Option<(Regex, usize)>> {
+fn compile(pattern: &str, budget: &mut Budget) -> Outcome<Option<Pattern>> {
     for (bytes_max, compile_steps, search_steps) in REGEX_LIMITS {
         budget.spend(compile_steps + 16 * pattern.len())?;
         match RegexBuilder::new(pattern).size_limit(bytes_max).build() {
             Err(Error::CompiledTooBig(_)) => (),
-            compiled => return Ok(compiled.ok().map(|regex| (regex, search_steps))),
+            compiled => {
+                let position_count = regex_syntax::parse(pattern).map_or(0, |parsed| count_positions(&parsed));
+                return Ok(compiled.ok().map(|regex| Pattern { regex, search_steps, position_count }));
+            }
         }
     }
     Err("ERR the regular expression is too large".into())
+}
+
+/// The characters and classes of a pattern, with its counted repetitions written out.
+fn count_positions(pattern: &Hir) -> u64 {
+    let inner = pattern.kind().subs().iter().map(count_positions).fold(0, u64::saturating_add);
+    match pattern.kind() {
+        HirKind::Literal(literal) => literal.0.len() as u64,
+        HirKind::Repetition(repeated) => inner.saturating_mul(repeated.max.unwrap_or(repeated.min).max(1).into()),
+        _ => inner.max(1),
+    }
 }
 
 fn compare_numbers(left: Number, right: Number) -> Option<Ordering> {

@@ -2,7 +2,7 @@
 
 use keyspace::{Context, Keyspace, ModuleData};
 use module_api::Handler::{Grow, Read};
-use module_api::{Args, Command, Error, GrowthRule, Outcome, TABLE_COPIES, write_fields};
+use module_api::{Args, Command, Error, GrowthRule, Outcome, TABLE_COPIES, limit_work, write_fields};
 use resp::{Protocol, Reply};
 
 use super::{BloomFilter, HASH_64, LN_2_SQUARED, Refusal};
@@ -126,6 +126,12 @@ const ADD_GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, contex
     added_bytes(keyspace, context, arguments.get(1)?, &mut Args::new(arguments, 2), Some(Options::DEFAULT))
 });
 
+/// Each item is looked up in every layer. Only a filter with EXPANSION 1 gets more than the usual layers, until its error
+/// rate underflows.
+const STEPS_PER_LAYER: u64 = 16;
+const USUAL_LAYERS_MAX: u64 = 32;
+const LAYERS_MAX: u64 = 1075;
+
 /// The memory for the layers that [`add_items`] will create.
 fn added_bytes(
     keyspace: &Keyspace,
@@ -134,9 +140,18 @@ fn added_bytes(
     items: &mut Args<'_>,
     options: Option<Options>,
 ) -> Option<usize> {
-    let bytes = match keyspace.read_module::<BloomFilter>(context, key).ok()? {
+    let present = keyspace.read_module::<BloomFilter>(context, key).ok()?;
+    let item_count = items.remaining() as u64;
+    let layer_count = match present {
+        Some(filter) => filter.layer_count_after(item_count),
+        None => options
+            .filter(|new| new.scales && new.expansion == 1)
+            .map_or(1, |new| item_count / new.capacity.unsigned_abs()),
+    };
+    limit_work(context, STEPS_PER_LAYER * item_count * layer_count.min(LAYERS_MAX).saturating_sub(USUAL_LAYERS_MAX))?;
+    let bytes = match present {
         None => options?.table_bytes(items.remaining())?,
-        Some(filter) if filter.room() >= items.remaining() as u64 => 0,
+        Some(filter) if filter.room() >= item_count => 0,
         Some(filter) => {
             // This is cheap, because a clone shares its pages, and a new layer has only one.
             let mut grown = filter.clone();

@@ -60,7 +60,7 @@ const ROWS: &[Row] = &[
         name: "json",
         uses: &["keyspace", "module_api", "resp"],
         tests_use: &[],
-        libraries: &["serde", "serde_json", "ryu", "regex", "libm"],
+        libraries: &["serde", "serde_json", "ryu", "regex", "regex-syntax", "libm"],
         pure: true,
     },
     Row {
