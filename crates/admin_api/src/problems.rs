@@ -41,6 +41,10 @@ pub fn problems(cluster: &Cluster) -> Vec<Problem> {
     found.extend(of_client_settings(cluster));
     found.extend(of_only_sentinel_port(cluster));
     found.extend(of_shared_address(cluster));
+    // A node that is down explains this already. But a new cluster may have its shards' voters before these.
+    if found.is_empty() {
+        found.extend(of_metadata_voters(cluster));
+    }
     found.sort_by_key(|problem| !problem.is_outage);
     found
 }
@@ -48,20 +52,12 @@ pub fn problems(cluster: &Cluster) -> Vec<Problem> {
 /// The first reason why no further node may stop. A node that is down is no reason once others have taken over its
 /// votes.
 pub fn missing_redundancy(cluster: &Cluster) -> Option<Problem> {
-    let of_metadata_voters = || {
-        let group = cluster.metadata.as_ref()?;
-        let voters = group.replicas.iter().filter(|replica| replica.votes);
-        let (ready, all) = (voters.clone().filter(|voter| voter.is_in_touch).count(), voters.count());
-        let is_safe = ready == all || 2 * ready.saturating_sub(1) > all;
-        let text = format!("the metadata group has {ready} of {all} voters up to date");
-        (!is_safe || all < cluster.wanted_voters.min(3) as usize).then(|| warning("member", text, STOP_NO_NODE))
-    };
     let of_shards = || cluster.shards.iter().find_map(|shard| of_shard(cluster, shard));
     let of_cuts = || {
         let cut = cluster.nodes.iter().find_map(|node| of_links(cluster, node))?;
         cluster.nodes.iter().any(|node| !needed_for_majority(cluster, node).is_empty()).then_some(cut)
     };
-    of_metadata(cluster).or_else(of_shards).or_else(of_metadata_voters).or_else(of_cuts)
+    of_metadata(cluster).or_else(of_shards).or_else(|| of_metadata_voters(cluster)).or_else(of_cuts)
 }
 
 /// Whether waiting would add redundancy: a replica on a node that answers is behind, in a group that has a leader.
@@ -211,6 +207,16 @@ fn of_metadata(cluster: &Cluster) -> Option<Problem> {
         }
         None => warning("member", text, "start the missing nodes, or ask another one"),
     })
+}
+
+fn of_metadata_voters(cluster: &Cluster) -> Option<Problem> {
+    let group = cluster.metadata.as_ref()?;
+    let voters = group.replicas.iter().filter(|replica| replica.votes);
+    let (ready, all) = (voters.clone().filter(|voter| voter.is_in_touch).count(), voters.count());
+    let is_safe = ready == all || 2 * ready.saturating_sub(1) > all;
+    let wanted = cluster.wanted_voters.min(3) as usize;
+    let text = format!("the metadata group has {ready} of {} voters up to date", all.max(wanted));
+    (!is_safe || all < wanted).then(|| warning("member", text, STOP_NO_NODE))
 }
 
 fn start_or_recover(cluster: &Cluster, group: &Shard) -> String {

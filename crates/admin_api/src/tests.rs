@@ -186,3 +186,12 @@ fn a_node_must_keep_running_while_the_others_do_not_reach_each_other() {
     assert_eq!(reasons, ["the other voters of shard a do not reach each other", ""]);
     assert!(missing_redundancy(&cluster).is_some_and(|problem| problem.text.contains("does not reach")));
 }
+
+#[test]
+fn a_metadata_group_with_too_few_voters_is_a_problem() {
+    let mut cluster = cluster(0);
+    cluster.metadata = cluster.shards.first().cloned();
+    assert_eq!(problems(&cluster), []);
+    cluster.metadata.as_mut().unwrap().replicas[2].votes = false;
+    assert_eq!(problems(&cluster)[0].text, "the metadata group has 2 of 3 voters up to date");
+}
