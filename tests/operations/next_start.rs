@@ -1,6 +1,7 @@
 //! `cairn-admin status` reports the files that would stop a node's next start.
 
 use std::fs;
+use std::net::TcpListener;
 
 use super::health::alone;
 use crate::harness::server::FILE;
@@ -38,8 +39,19 @@ fn a_configuration_file_that_would_stop_the_next_start_is_a_problem() {
     server.kill();
     server.restart();
     admin.await_status(0, "OK");
-    fs::write(&file, "timeout 100\nmaxclients many\n").unwrap();
-    admin.says("status", 5, ", line 2");
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = taken.local_addr().unwrap().port();
+    for (line, text) in [
+        ("maxclients many", ", line 2"),
+        ("cluster-enabled yes", "cluster-enabled has changed"),
+        ("logfile missing/cairn.log", "the directory of its logfile"),
+        ("loadmodule missing.wasm", "the module missing.wasm"),
+        ("initial-members 127.0.0.1:1 127.0.0.1:2", "initial-members does not list this node"),
+        (&format!("proxy-port {port}"), "is taken"),
+    ] {
+        fs::write(&file, format!("timeout 100\n{line}\n")).unwrap();
+        admin.says("status", 5, text);
+    }
     fs::remove_file(&file).unwrap();
     admin.says("status", 5, "could not start again, because of its configuration");
     fs::write(&file, "timeout 200\n").unwrap();

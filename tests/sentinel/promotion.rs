@@ -220,7 +220,7 @@ fn the_status_reports_connections_that_could_not_be_opened_again() {
 }
 
 #[test]
-fn the_status_reports_a_sentinel_that_would_restart_with_another_secret() {
+fn the_status_reports_a_sentinel_that_would_restart_with_another_secret_or_not_at_all() {
     let _room = Room::take(4);
     let users = USERS.replace(">second-secret", ">first-secret >second-secret");
     let first = start(&format!("{users}admin-port {}\n", free_port()), &[]);
@@ -236,6 +236,9 @@ fn the_status_reports_a_sentinel_that_would_restart_with_another_secret() {
     wait_for("the directory of its voter", || voter.exists().then_some(()));
     assert_eq!(sentinels[0].client().run(&format!("SENTINEL SET {NAME} auth-pass second-secret")), Value::ok());
     admin.await_status(5, "auth-pass has changed");
+    let file = sentinels[1].directory().join(FILE);
+    std::fs::write(file, format!("{lines}no-such-directive 1\n")).expect("it is the test's");
+    admin.await_status(5, "could not start again with its file");
 }
 
 #[test]

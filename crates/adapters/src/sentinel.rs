@@ -37,8 +37,11 @@ pub const OTHER_DATA: &str = "other-data";
 /// The first word of the message `former-data,,SENTINEL_ID`: that Sentinel keeps the copy of a data set that the servers
 /// have lost or replaced.
 pub const FORMER_DATA: &str = "former-data";
+/// The first word of the message `bad-configuration,,SENTINEL_ID`: that Sentinel could not start again with its file.
+pub const BAD_CONFIGURATION: &str = "bad-configuration";
 /// The first words of all reports of faults.
-pub const REPORTS: [&str; 6] = [UNREACHED, CHANGED_SECRET, STRAY, SECOND_MASTER, OTHER_DATA, FORMER_DATA];
+pub const REPORTS: [&str; 7] =
+    [BAD_CONFIGURATION, UNREACHED, CHANGED_SECRET, STRAY, SECOND_MASTER, OTHER_DATA, FORMER_DATA];
 
 /// The last known state of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -204,18 +204,6 @@ impl Config {
         changed.iter().map(|param| param.name).collect()
     }
 
-    /// A directive for a file that a start creates, if the directory of that file is missing.
-    pub fn missing_directory(&self) -> Option<&'static str> {
-        let settings = self.current();
-        let files = [
-            ("logfile", &settings.logfile),
-            ("unixsocket", &settings.unixsocket),
-            ("audit-log-file", &settings.audit.file),
-        ];
-        let is_missing = |directory: &Path| !directory.as_os_str().is_empty() && !directory.is_dir();
-        files.into_iter().find(|(_, file)| Path::new(file).parent().is_some_and(is_missing)).map(|(name, _)| name)
-    }
-
     /// The directives of this process that CONFIG SET has changed, with their values.
     pub fn run_time_changes(&self) -> Vec<(&'static str, Vec<u8>)> {
         let (current, initial) = (self.current(), &self.shared.initial);

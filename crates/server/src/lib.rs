@@ -11,6 +11,7 @@
 //! - `data_files` loads RDB and AOF files from the data directory, and writes RDB files.
 //! - `initial_members` finds this node in `initial-members`.
 //! - `misplaced_data` refuses to start empty beside the server's data.
+//! - `next_start` checks that the configuration files would start the process again.
 //! - `sole_voter` lets the server continue without the other servers of its shard.
 //! - `admin_service` serves the ports of the admin API, and runs its jobs as child processes.
 //! - `sentinel_mode` serves `sentinel-port`, and runs the processes that are started with `--sentinel`.
@@ -33,6 +34,7 @@ mod discarded_data;
 mod initial_members;
 mod misplaced_data;
 mod net;
+mod next_start;
 mod no_disk;
 mod outdated_directory;
 mod platform;
@@ -45,7 +47,6 @@ mod tls;
 mod tools;
 
 use std::io::{self, Write as _};
-use std::os::unix::ffi::OsStringExt as _;
 use std::process::ExitCode;
 
 use node::config::{self, Disk, Invocation};
@@ -61,13 +62,7 @@ pub use tools::run::run_job;
 pub fn run(store_options: StoreOptions) -> ExitCode {
     // Do this BEFORE anything else is read, because it re-executes the process.
     let allocator = allocator::set_allocator();
-    let mut args = std::env::args_os().map(std::ffi::OsString::into_vec);
-    let is_sentinel = args.next().is_some_and(|name| name.ends_with(b"sentinel"));
-    let mut args: Vec<Vec<u8>> = args.collect();
-    let says_what_to_do = |arg: &Vec<u8>| matches!(&arg[..], b"--sentinel" | b"--version" | b"-v" | b"--help" | b"-h");
-    if is_sentinel && !args.iter().any(says_what_to_do) {
-        args.push(b"--sentinel".to_vec());
-    }
+    let args = environment::arguments();
     let is_check = args.first().is_some_and(|first| first == restart::CHECK_FLAG.as_bytes());
     let variables = match environment::read() {
         Ok(variables) => variables,

@@ -183,7 +183,7 @@ fn without_disk(config: &Config, id: NodeId, tls: &Tls, audit: Arc<AuditTrail>) 
             read_file: crate::process::files::read_at_most,
             connect: stream::connect,
             certificates: tls::facts,
-            check_configuration: crate::process::restart::check_configuration,
+            check_configuration: crate::next_start::check,
         },
         audit,
         ask_disk_space: Box::new(|| None),

@@ -79,7 +79,7 @@ fn of_next_start(node: &Service) -> Option<Problem> {
             "its aclfile does not load".to_owned(),
             "repair the file; ACL LOAD names the line, and ACL SAVE writes it anew",
         )
-    } else if let Some(directive) = node.config.missing_directory() {
+    } else if let Some(directive) = node.config.current().missing_directory() {
         (format!("the directory of its {directive} is missing"), "create that directory, or mount its volume")
     } else {
         let why = (node.process.check_configuration)(&node.config).err()?;

@@ -1,4 +1,4 @@
-//! Reads the environment variables that set directives.
+//! Reads the command line, and the environment variables that set directives.
 
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::Path;
@@ -27,4 +27,16 @@ pub(crate) fn read() -> anyhow::Result<Vec<(String, Vec<u8>)>> {
         }
     }
     Ok(variables)
+}
+
+/// The command line without the name of the binary. A name that ends in `sentinel` stands for `--sentinel`.
+pub(crate) fn arguments() -> Vec<Vec<u8>> {
+    let mut args = std::env::args_os().map(std::ffi::OsString::into_vec);
+    let is_sentinel = args.next().is_some_and(|name| name.ends_with(b"sentinel"));
+    let mut args: Vec<Vec<u8>> = args.collect();
+    let says_what_to_do = |arg: &Vec<u8>| matches!(&arg[..], b"--sentinel" | b"--version" | b"-v" | b"--help" | b"-h");
+    if is_sentinel && !args.iter().any(says_what_to_do) {
+        args.push(b"--sentinel".to_vec());
+    }
+    args
 }

@@ -1,8 +1,6 @@
 //! Restarts the server: replaces the process by a new one with the same flags.
 
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt as _;
-use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,7 +8,7 @@ use std::sync::OnceLock;
 use std::{env, fs, io};
 
 use anyhow::anyhow;
-use node::config::{Config, Disk, Invocation, Param, load_with, params};
+use node::config::{Param, params};
 
 /// The path of the running binary, valid even after its file has been replaced.
 pub(crate) const RUNNING: &str = "/proc/self/exe";
@@ -43,21 +41,6 @@ pub(crate) fn check() -> io::Result<()> {
         output_of(Command::new(installed()).arg0(name).arg(CHECK_FLAG).args(arguments))?;
     }
     Ok(())
-}
-
-/// Checks that this binary would accept its configuration files as they are now, and would use the same `dir`.
-pub(crate) fn check_configuration(config: &Config) -> io::Result<()> {
-    let arguments: Vec<Vec<u8>> = env::args_os().skip(1).map(OsString::into_vec).collect();
-    let is_pipe = |file: &Path| fs::metadata(file).is_ok_and(|file| file.file_type().is_fifo());
-    // A pipe can be read only once, and a new binary may know further directives.
-    if config.file().is_none_or(is_pipe) || arguments.iter().any(|argument| argument == b"-") || is_replaced() {
-        return Ok(());
-    }
-    let variables = super::environment::read().map_err(|why| io::Error::other(format!("{why:#}")))?;
-    let next = load_with(&arguments, &variables, &Disk).map_err(|why| io::Error::other(why.location()))?;
-    let Invocation::Run(next) = next else { return Ok(()) };
-    let [dir, next_dir] = [&config.current().dir, &next.settings.dir].map(|dir| fs::canonicalize(dir).ok());
-    if dir == next_dir { Ok(()) } else { Err(io::Error::other(format!("it names another dir, {}", next.settings.dir))) }
 }
 
 /// Runs the installed binary. The error has the reason that it printed.

@@ -12,6 +12,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use adapters::sentinel::BAD_CONFIGURATION;
 use anyhow::Context as _;
 use node::config::{Config, Loaded, Sentinel, SentinelCommand};
 use node::tasks::spawn;
@@ -33,6 +34,8 @@ use crate::tls::Tls;
 
 /// How often the configuration file and the voter processes are checked.
 const POLL_EVERY: Duration = Duration::from_millis(500);
+/// The search for faults reads files, so it runs less often.
+const FAULTS_EVERY_ROUNDS: u32 = 4;
 
 /// Runs the Sentinel process until a signal or SHUTDOWN ends it.
 pub(crate) fn run(call: SentinelCommand) -> anyhow::Result<()> {
@@ -157,7 +160,7 @@ async fn watch(
     drop(spawn(Rc::clone(&watch).run()));
     let mut voters = Voters::new(home, config);
     let mut written = String::new();
-    loop {
+    for round in (0..FAULTS_EVERY_ROUNDS).cycle() {
         tokio::select! {
             biased;
             () = stop.notified() => break,
@@ -165,7 +168,13 @@ async fn watch(
         }
         let watched = watch.lines().masters;
         voters.maintain(&watch.invitations(), &watched);
-        watch.set_voter_faults(voters.faults(&watched));
+        if round == 0 {
+            let mut faults = voters.faults(&watched);
+            if crate::next_start::check(config).is_err() {
+                faults.extend(watched.iter().map(|master| (master.name.clone(), BAD_CONFIGURATION)));
+            }
+            watch.set_voter_faults(faults);
+        }
         if let Some(file) = &file {
             rewrite_config(file, &watch.lines(), &mut written);
         }

@@ -1,6 +1,6 @@
 //! The problems that follow from the hello messages and the reports of Sentinels.
 
-use adapters::sentinel::{CHANGED_SECRET, FORMER_DATA, OTHER_DATA, SECOND_MASTER, STRAY, UNREACHED};
+use adapters::sentinel::{BAD_CONFIGURATION, CHANGED_SECRET, FORMER_DATA, OTHER_DATA, SECOND_MASTER, STRAY, UNREACHED};
 use admin_api::Problem;
 use commands::Subscribed;
 use raft::{Clock as _, Member, NodeId};
@@ -11,9 +11,14 @@ use crate::service::Service;
 
 /// The problems of the Sentinels themselves.
 pub(super) fn problems(node: &Service) -> impl Iterator<Item = Problem> {
-    [of_former_data(node), of_sentinels(node).or_else(|| of_sentinel_secret(node)), of_stray_sentinel(node)]
-        .into_iter()
-        .flatten()
+    [
+        of_former_data(node),
+        of_sentinels(node).or_else(|| of_sentinel_secret(node)),
+        of_stray_sentinel(node),
+        of_configuration(node),
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// Sentinels also see a second master at which the servers cannot log in, or whose replicas are down.
@@ -64,6 +69,13 @@ fn of_former_data(node: &Service) -> Option<Problem> {
     let text = format!("has LOST or replaced its former data, of which the Sentinel {sentinel} keeps a copy");
     let advice = "if you need that data, save it with the command in that Sentinel's log, and restore it. Then delete \
                   the directory that the log names";
+    node.control.home().leads().then(|| Problem { allows_restart: true, ..problem("member", text, advice) })
+}
+
+fn of_configuration(node: &Service) -> Option<Problem> {
+    let text =
+        format!("has the Sentinel {}, which could not start again with its file", report(node, BAD_CONFIGURATION)?);
+    let advice = "undo the last change of that file; `cairn-server --check-config FILE --sentinel` explains an error";
     node.control.home().leads().then(|| Problem { allows_restart: true, ..problem("member", text, advice) })
 }
 

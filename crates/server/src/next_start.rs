@@ -1,0 +1,92 @@
+//! Checks whether a running process would start again with its configuration files as they are now.
+
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::Path;
+use std::{fs, io};
+
+use anyhow::{anyhow, bail, ensure};
+use node::config::{Config, Disk, Invocation, Settings, load_with};
+
+use crate::net::listen;
+use crate::process::{environment, restart};
+use crate::{initial_members, tls};
+
+/// Fails if the next start would fail, or would not take the place of this process. The error quotes no secret.
+pub(crate) fn check(config: &Config) -> io::Result<()> {
+    let checked = read(config).and_then(|next| next.map_or(Ok(()), |next| compare(config, &next)));
+    checked.map_err(|why| io::Error::other(format!("{why:#}")))
+}
+
+/// The settings of the next start; `None` if they cannot be known.
+fn read(config: &Config) -> anyhow::Result<Option<Settings>> {
+    let arguments = environment::arguments();
+    let is_pipe = |file: &Path| fs::metadata(file).is_ok_and(|file| file.file_type().is_fifo());
+    // A pipe can be read only once, and a new binary may know further directives.
+    if config.file().is_none_or(is_pipe) || arguments.iter().any(|word| word == b"-") || restart::is_replaced() {
+        return Ok(None);
+    }
+    Ok(match load_with(&arguments, &environment::read()?, &Disk).map_err(|why| anyhow!(why.location()))? {
+        Invocation::Run(loaded) => Some(loaded.settings),
+        Invocation::Sentinel(call) => Some(call.loaded.settings),
+        _ => None,
+    })
+}
+
+/// Tries only what has changed, so that the usual call is cheap.
+fn compare(config: &Config, next: &Settings) -> anyhow::Result<()> {
+    let now = &*config.current();
+    let dir = |settings: &Settings| fs::canonicalize(&settings.dir).ok();
+    ensure!(dir(next) == dir(now), "it names another dir, {}", next.dir);
+    ensure!(next.cluster_enabled == now.cluster_enabled, "cluster-enabled has changed");
+    let has_lost_members = next.initial_members.is_empty() && now.initial_members.len() > 1 && !now.cluster_enabled;
+    ensure!(!has_lost_members || next.replicaof.is_some(), "it lacks initial-members");
+    ensure!(
+        keeps_secret(config, next),
+        "its secret for peers has changed, and cluster-secret-old lacks the present one"
+    );
+    if let Some(directive) = next.missing_directory() {
+        bail!("the directory of its {directive} is missing");
+    }
+    for (path, _) in &next.modules {
+        let path = String::from_utf8_lossy(path);
+        ensure!(Path::new(&*path).is_file(), "the module {path} is missing");
+    }
+    if next.bind != now.bind {
+        listen::open(&next.bind, "bind", 0, 1)?;
+    }
+    for (directive, port) in ports(next).into_iter().filter(|(_, port)| ports(now).iter().all(|(_, own)| own != port)) {
+        listen::on(next, directive, port)?;
+    }
+    let has_moved = next.client_port() != now.client_port() || next.initial_members != now.initial_members;
+    if has_moved && !next.initial_members.is_empty() {
+        initial_members::local_index(next)?;
+    }
+    if next.tls != now.tls {
+        tls::check_files(next)?;
+    }
+    Ok(())
+}
+
+/// Whether the peers would accept the next process. A secret that only CONFIG SET has changed has a warning of its own.
+fn keeps_secret(config: &Config, next: &Settings) -> bool {
+    let now = config.current();
+    let is_shared = now.has_peers() || !now.cluster_secret.is_empty() || !now.masterauth.is_empty();
+    let accepts = |one: &Settings, secret: &[u8]| {
+        one.peer_secret() == secret || !secret.is_empty() && one.cluster_secret_old == secret
+    };
+    !is_shared
+        || accepts(next, now.peer_secret())
+        || accepts(&now, next.peer_secret())
+        || !config.unsaved_secrets().is_empty()
+}
+
+const fn ports(settings: &Settings) -> [(&'static str, u16); 6] {
+    [
+        ("port", settings.port),
+        ("tls-port", settings.tls_port),
+        ("admin-port", settings.admin_port),
+        ("http-port", settings.http_port),
+        ("proxy-port", settings.proxy_port),
+        ("sentinel-port", settings.sentinel_port),
+    ]
+}
