@@ -566,3 +566,12 @@ fn an_announced_address_that_the_cluster_holds_back_is_a_problem() {
     assert_eq!(announce(0), Value::ok());
     admin.await_well();
 }
+
+#[test]
+fn a_foreign_announced_port_and_a_late_rlimit_get_warnings() {
+    let (mut server, admin) = alone("--replica-announce-port 1");
+    admin.says("status", 0, "replica-announce-port sends clients to a port");
+    assert_eq!(server.client().run("CONFIG SET replica-announce-port 0"), Value::ok());
+    server.cap_memory(2 << 30);
+    admin.says("status", 0, "rlimit was set after the start");
+}

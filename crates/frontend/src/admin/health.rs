@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use admin_api::{Problem, Warning, short_id};
+use config::Settings;
 use control::{Rival, RivalRole};
 use platform::TLS_FILES_STATUS;
 use raft::{Clock as _, DiskFault, Group, Member, NodeId};
@@ -191,8 +192,7 @@ pub(super) fn why_no_connections(node: &Service) -> Option<&'static str> {
         .then_some("raise its limit of open files; see its log")
 }
 
-/// Warns of a certificate that expires soon, of incomplete or missing checks, of secrets that a restart would undo, and of
-/// a script that may never end.
+/// What an operator should look at, although it may be intended or harmless.
 pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
     let warning = |directive: &str, text: String, advice: &str| Warning {
         directive: directive.to_owned(),
@@ -226,7 +226,29 @@ pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
         let text = format!("a read-only script of client {client} keeps a processor busy");
         warning("busy-reply-threshold", text, &format!("wait, or send `{kill}` there"))
     });
-    expiring.into_iter().chain(unverified).chain(unchecked).chain(unsaved).chain(runaway)
+    let forwarded = foreign_announced_port(&node.config.current()).map(|directive| {
+        let text = format!("{directive} sends clients to a port on which the node does not listen");
+        warning(directive, text, "correct it, unless that port is forwarded to the node")
+    });
+    let late = (node.process.memory.probe.has_late_rlimit)().then(|| {
+        let text = "a memory rlimit was set after the start, so the node may end before it answers -OOM".to_owned();
+        warning("maxmemory", text, "restart the node under that limit")
+    });
+    expiring.into_iter().chain(unverified).chain(unchecked).chain(unsaved).chain(runaway).chain(forwarded).chain(late)
+}
+
+/// The directive that announces a port on which the node does not listen, at the node's own address.
+fn foreign_announced_port(settings: &Settings) -> Option<&'static str> {
+    let (directive, port, has_other_host) = match settings.cluster_enabled {
+        true => ("cluster-announce-port", settings.cluster_announce_port, !settings.cluster_announce_ip.is_empty()),
+        false => (
+            "replica-announce-port",
+            settings.replication.announce_port,
+            settings.replication.announced_host().is_some(),
+        ),
+    };
+    (!has_other_host && ![0, settings.port, settings.tls_port, settings.proxy_port].contains(&port))
+        .then_some(directive)
 }
 
 /// Whether a replica could not take over now, or would not after a restart.

@@ -31,6 +31,8 @@ pub struct MemoryProbe {
     pub report: fn() -> Option<String>,
     /// Returns the allocator's unused pages to the system.
     pub purge: fn(),
+    /// Whether the process has got a memory rlimit after its start, to which the allocator cannot adapt.
+    pub has_late_rlimit: fn() -> bool,
 }
 
 /// What an allocator reports, in bytes. Each count includes the one before it.
@@ -72,6 +74,7 @@ impl MemoryProbe {
         resident_bytes: || None,
         machine_bytes: || None,
         allowed_bytes: || None,
+        has_late_rlimit: || false,
         sample: |_| None,
         allocator: || None,
         allocator_bytes: || None,

@@ -53,8 +53,7 @@ pub(crate) fn set_allocator() -> io::Result<()> {
         return Ok(());
     }
     let mut settings = std::ffi::OsString::from(ALLOCATOR_SETTINGS);
-    let rlimits = [Resource::Data, Resource::As].into_iter().filter_map(|resource| getrlimit(resource).current);
-    if let Some(bytes) = rlimits.min() {
+    if let Some(bytes) = rlimit_bytes() {
         settings.push(if bytes <= SMALL_RLIMIT_BYTES_MAX { SMALL_RLIMIT_SETTINGS } else { RLIMIT_SETTINGS });
     }
     if !given.is_empty() {
@@ -73,13 +72,21 @@ pub(crate) fn set_allocator() -> io::Result<()> {
     Err(command.args(arguments).env(ALLOCATOR_VARIABLE, settings).exec())
 }
 
+fn rlimit_bytes() -> Option<u64> {
+    [Resource::Data, Resource::As].into_iter().filter_map(|resource| getrlimit(resource).current).min()
+}
+
+fn has_late_rlimit() -> bool {
+    let settings = env::var(ALLOCATOR_VARIABLE).unwrap_or_default();
+    rlimit_bytes().is_some() && !settings.contains(RLIMIT_SETTINGS) && !settings.contains(SMALL_RLIMIT_SETTINGS)
+}
+
 /// Logs once that an rlimit has appeared after the start. The allocator then lacks [`RLIMIT_SETTINGS`], so its address
 /// space may run out while much of it counts as free.
 pub(super) fn warn_of_late_rlimit() {
     static CHECK: Once = Once::new();
     CHECK.call_once(|| {
-        let settings = env::var(ALLOCATOR_VARIABLE).unwrap_or_default();
-        if !settings.contains(RLIMIT_SETTINGS) && !settings.contains(SMALL_RLIMIT_SETTINGS) {
+        if has_late_rlimit() {
             tracing::warn!(
                 "the memory rlimit was set after the start: restart the server under it, or it may end before it answers -OOM"
             );
@@ -89,7 +96,17 @@ pub(super) fn warn_of_late_rlimit() {
 
 /// The functions that read the memory statistics.
 pub(crate) fn probe(sample: fn(u64) -> Option<MemorySample>) -> MemoryProbe {
-    MemoryProbe { resident_bytes, machine_bytes, allowed_bytes, sample, allocator, allocator_bytes, report, purge }
+    MemoryProbe {
+        resident_bytes,
+        machine_bytes,
+        allowed_bytes,
+        sample,
+        allocator,
+        allocator_bytes,
+        report,
+        purge,
+        has_late_rlimit,
+    }
 }
 
 fn resident_bytes() -> Option<u64> {
