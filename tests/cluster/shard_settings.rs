@@ -2,6 +2,7 @@
 
 use crate::harness::nodes::Nodes;
 use crate::harness::server::FILE;
+use crate::harness::trio::Trio;
 use crate::harness::{Value, wait_for};
 
 #[test]
@@ -81,5 +82,17 @@ fn an_edit_of_the_file_does_not_undo_a_command_just_after_the_start() {
         wait_for("the command", || (server.client().run("CONFIG SET maxmemory 5") == Value::ok()).then_some(()));
         await_record(value);
         assert_eq!(server.client().run("CONFIG GET maxmemory").elements()[1].text(), "5");
+    }
+}
+
+#[test]
+fn a_new_master_keeps_the_settings_of_a_shard_without_keys() {
+    for value in ["104857600", "0"] {
+        let mut trio = Trio::start(&["--maxmemory", "5mb"]);
+        let leader = trio.leader();
+        assert_eq!(trio.nodes[leader].client().run(&format!("CONFIG SET maxmemory {value}")), Value::ok());
+        trio.nodes[leader].kill();
+        let (next, _) = trio.write_somewhere(&trio.others(leader), &[b"SET", b"a", b"1"]);
+        assert_eq!(trio.nodes[next].info("maxmemory"), value);
     }
 }

@@ -14,6 +14,8 @@ type Pair = (&'static str, String);
 pub(crate) struct ReplicaSettings {
     /// `None` while the replica has the defaults, because no entry or snapshot has given it settings.
     applied: Option<ShardSettings>,
+    /// The replica has had other settings than the defaults.
+    was_configured: bool,
     is_home: bool,
 }
 
@@ -21,6 +23,7 @@ impl ReplicaSettings {
     /// Records the settings that an entry or a snapshot has given the replica.
     pub(crate) fn record(&mut self, settings: &ShardSettings, config: &Config) {
         self.applied = Some(settings.clone());
+        self.was_configured |= settings.to_pairs() != ShardSettings::default().to_pairs();
         if self.is_home {
             config.adopt_shard(settings);
         }
@@ -72,6 +75,11 @@ impl AppliedSettings {
     /// The settings that an entry or a snapshot has given a replica, if any.
     pub(crate) fn stored(&self, replica: &Replica) -> Option<Vec<Pair>> {
         self.of(replica).lock().applied.as_ref().map(ShardSettings::to_pairs)
+    }
+
+    /// Whether the replica's snapshot or log has ever changed a setting.
+    pub(crate) fn was_configured(&self, replica: &Replica) -> bool {
+        self.of(replica).lock().was_configured
     }
 
     /// The current settings of a replica.

@@ -33,11 +33,8 @@ fn propose_configured_settings(node: &ControlPlane, replica: &Replica) {
     let is_empty = replica.shard.applied.revision() == 0;
     let stored = node.propagation.applied_settings.stored(replica);
     let defaults = ShardSettings::default().to_pairs();
-    let is_new = match &stored {
-        _ if node.cluster().is_none() => is_empty,
-        Some(stored) => is_empty && *stored == defaults,
-        None => true,
-    };
+    let is_new = is_empty && !node.propagation.applied_settings.was_configured(replica)
+        || stored.is_none() && node.cluster().is_some();
     if !is_single && !is_new {
         return;
     }
