@@ -75,6 +75,31 @@ fn check_all_ways(members: &[Server], master: usize) {
             check_pause(log_in(paused, "default"), port, way, &key);
         }
     }
+    fill(
+        &mut admin,
+        &["ACL SETUSER ann on >secret ~ann:* +@all", "FT.CREATE all SCHEMA a TAG", "FT.ALIASADD live all"],
+    );
+    ports.into_iter().for_each(check_indexes);
+}
+
+fn check_indexes(port: u16) {
+    let mut ann = log_in(port, "ann");
+    fill(
+        &mut ann,
+        &["FT.CREATE own PREFIX 1 ann:x SCHEMA a TAG", "FT.ALTER own SCHEMA ADD b TAG", "FT.ALIASUPDATE new own"],
+    );
+    for line in [
+        "FT.ALTER live SCHEMA ADD b TAG",
+        "FT.DROPINDEX all",
+        "FT.ALIASUPDATE live own",
+        "FT.ALIASADD x all",
+        "FT.ALIASDEL live",
+    ] {
+        assert!(ann.run(line).is_error("NOPERM"), "{line}");
+        ["MULTI", line, "EXEC"].into_iter().for_each(|line| drop(ann.run(line)));
+        assert_eq!(ann.run("FT.INFO live").elements()[1].text(), "all", "{line}");
+    }
+    assert_eq!(ann.run("FT.DROPINDEX own"), Value::ok());
 }
 
 fn check_pause(mut operator: Client, port: u16, way: &[&str], key: &str) {

@@ -266,6 +266,13 @@ impl User {
         self.selectors.iter().filter(allows).flat_map(Selector::readable_keys).collect()
     }
 
+    /// Whether the user may read every key of database 0 that begins with this prefix.
+    pub fn may_read_prefix(&self, spec: &Spec, arguments: Arguments<'_>, prefix: &[u8]) -> bool {
+        let is_open_ended = |pattern: &[u8]| pattern.ends_with(b"*") && !pattern.ends_with(b"\\*");
+        let covers = |pattern| is_open_ended(pattern) && keyspace::matches_glob(pattern, prefix, false);
+        self.readable_keys(spec, arguments, 0).into_iter().any(covers)
+    }
+
     /// Whether the user may subscribe to a channel or a pattern. When a user's rules change, the server disconnects the
     /// clients whose subscriptions are no longer allowed.
     pub fn may_subscribe(&self, kind: Subscribed, channel: &[u8]) -> bool {

@@ -147,6 +147,21 @@ impl Catalog {
         Ok(next)
     }
 
+    /// The names or aliases of the existing indexes that a command would change.
+    pub fn changed_names(command: Arguments<'_>) -> impl Iterator<Item = &[u8]> {
+        let count = match Change::of(command.name()) {
+            None | Some((Change::Create, _)) => 0,
+            Some((Change::AddAlias | Change::UpdateAlias, _)) => 2,
+            Some(_) => 1,
+        };
+        command.iter().skip(1).take(count)
+    }
+
+    /// The error of a query for an index that does not exist.
+    pub fn not_found(name: &[u8]) -> impl std::fmt::Display {
+        no_index(name)
+    }
+
     fn apply(&mut self, command: Arguments<'_>) -> Outcome {
         let (change, may_repeat) = Change::of(command.name()).ok_or_else(|| unknown_argument(command.name()))?;
         let mut args = Args::new(command, 1);

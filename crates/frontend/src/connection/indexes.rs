@@ -19,6 +19,7 @@ const DELETED_KEYS: usize = 1000;
 
 const NEEDS_UPGRADE: &str = "ERR search needs a newer version on some node, or hold-formats is set";
 const CHANGED: &str = "ERR another client has changed the index while its documents were deleted";
+const NOT_READABLE: &str = "NOPERM this user may not read all keys of the index, and so may not change it";
 const NOT_DELETABLE: &str = "NOPERM this user may not delete all documents of the index";
 
 /// `Err` has the encoded error reply.
@@ -29,6 +30,9 @@ impl Connection {
     pub(super) async fn change_indexes(&mut self, raw: &[u8]) {
         let mut ranges = ArgumentRanges::default();
         let command = parse_stored(raw, &mut ranges).expect("it was a command that decoded");
+        if let Err(reply) = self.check_key_permissions(command).await {
+            return self.exchange.reply.raw(&reply);
+        }
         let outcome = match command.get(1).filter(|_| Catalog::deletes_documents(command)) {
             Some(index) => self.drop_with_documents(index).await,
             None => self.change_catalog(&command.iter().collect::<Vec<_>>()).await,
@@ -37,6 +41,27 @@ impl Connection {
             Ok(()) => self.exchange.reply.ok(),
             Err(reply) => self.exchange.reply.raw(&reply),
         }
+    }
+
+    /// Refuses to change an index unless the user may read all keys with its prefixes.
+    async fn check_key_permissions(&mut self, command: Arguments<'_>) -> Step {
+        let spec = commands::resolve(command).expect("the session has resolved it");
+        // The proxy has checked the command of a backend connection.
+        if self.session.client.is_backend() || self.session.login.user().may_read_all_keys(spec, command, 0) {
+            return Ok(());
+        }
+        for name in Catalog::changed_names(command) {
+            let definition = match self.definition_of(name).await {
+                Err(reply) if reply == error(Catalog::not_found(name)) => continue,
+                definition => definition?,
+            };
+            let rules = field(&definition, b"index_definition").and_then(Value::as_array).unwrap_or_default();
+            let is_readable = |prefix| self.session.login.user().may_read_prefix(spec, command, prefix);
+            if !field(rules, b"prefixes").is_some_and(|prefixes| elements(prefixes).all(is_readable)) {
+                return Err(error(NOT_READABLE));
+            }
+        }
+        Ok(())
     }
 
     async fn change_catalog(&mut self, words: &[&[u8]]) -> Step {
@@ -153,6 +178,11 @@ impl Connection {
         }
         self.propose_catalog(|_| Ok(Catalog::default())).await
     }
+}
+
+/// Looks a name up in a list of names and values.
+fn field<'a>(fields: &'a [Value], name: &[u8]) -> Option<&'a Value> {
+    fields.as_chunks().0.iter().find(|[known, _]| known.as_bytes() == Some(name)).map(|[_, value]| value)
 }
 
 fn plan_query(_: &Spec, arguments: Arguments<'_>, shard_map: &ShardMap) -> Plan {
