@@ -12,6 +12,7 @@ use webpki::{EndEntityCert, Error, VerifiedPath};
 use crate::end_entity::EndEntity;
 use crate::fields::{Fields, KeyUsage};
 use crate::limits::{AuthorityFault, Limits, Purpose};
+use crate::name_constraints::Names;
 use crate::revocation::Revocations;
 
 /// The most listed CAs that are checked above the one at which a chain ends. Cross-signatures may form a cycle.
@@ -42,15 +43,16 @@ struct Listed {
 
 /// What a chain is verified for.
 #[derive(Clone, Copy)]
-struct Use {
+struct Use<'a> {
+    names: &'a Names,
     purpose: Purpose,
     /// In seconds since 1970.
     now: i64,
 }
 
-impl Use {
-    fn new(purpose: Purpose, now: UnixTime) -> Self {
-        Self { purpose, now: i64::try_from(now.as_secs()).unwrap_or(i64::MAX) }
+impl<'a> Use<'a> {
+    fn new(names: &'a Names, purpose: Purpose, now: UnixTime) -> Self {
+        Self { names, purpose, now: i64::try_from(now.as_secs()).unwrap_or(i64::MAX) }
     }
 }
 
@@ -90,7 +92,7 @@ impl Authorities {
     pub fn faults(&self, now: UnixTime) -> impl Iterator<Item = Option<AuthorityFault>> {
         self.listed.iter().map(move |listed| {
             let is_pinned = Fields::parse_leniently(&listed.der)?.is_authority() == Some(false);
-            let fault = |purpose| self.check_listed(listed, 0, 0, Use::new(purpose, now)).err();
+            let fault = |purpose| self.check_listed(listed, 0, 0, Use::new(&Names::default(), purpose, now)).err();
             fault(Purpose::Server).or_else(|| fault(Purpose::Client)).filter(|_| !is_pinned)
         })
     }
@@ -120,10 +122,11 @@ impl Authorities {
         if pinned.is_some_and(|at| verify(&self.anchors[at..=at], None).is_ok()) {
             return Ok(());
         }
+        let names = Names::of(end_entity.original);
         // After an error of `check`, webpki tries other paths. Its error type cannot carry the fault.
         let fault = Cell::new(None);
         let check = |path: &VerifiedPath<'_>| {
-            self.check_path(path, Use::new(purpose, now)).map_err(|found| {
+            self.check_path(path, Use::new(&names, purpose, now)).map_err(|found| {
                 fault.set(Some(found));
                 Error::UnknownIssuer
             })
@@ -135,21 +138,27 @@ impl Authorities {
     }
 
     /// Checks what webpki leaves out: the key usage of intermediates, revocations, and the limits of listed CAs.
-    fn check_path(&self, path: &VerifiedPath<'_>, usage: Use) -> Result<(), AuthorityFault> {
+    fn check_path(&self, path: &VerifiedPath<'_>, usage: Use<'_>) -> Result<(), AuthorityFault> {
         let mut below_count = 0;
         for der in path.intermediate_certificates().map(webpki::Cert::der) {
             let fields = Fields::parse_leniently(&der).ok_or(AuthorityFault::EndEntityUsedAsCa)?;
             if fields.allows(KeyUsage::KeyCertSign) == Some(false) {
                 return Err(AuthorityFault::EndEntityUsedAsCa);
             }
-            if self.revocations.contains(&der) {
-                return Err(AuthorityFault::AuthorityRevoked);
-            }
+            self.check_issuer(&der, usage)?;
             below_count += usize::from(!fields.is_self_issued());
         }
         // A CA that was renewed with its old key is listed twice, so compare the pointers.
         let at = self.anchors.iter().position(|anchor| std::ptr::eq(anchor, path.anchor()));
         self.check_listed(&self.listed[at.expect("webpki returns one of its anchors")], below_count, 0, usage)
+    }
+
+    /// Checks what applies to a CA whether it is listed or was sent.
+    fn check_issuer(&self, der: &[u8], usage: Use<'_>) -> Result<(), AuthorityFault> {
+        if self.revocations.contains(der) {
+            return Err(AuthorityFault::AuthorityRevoked);
+        }
+        usage.names.are_allowed_by(der).then_some(()).ok_or(AuthorityFault::NameConstraintViolation)
     }
 
     /// Checks a listed CA. If CAs with the name of its issuer are listed too, one of them must pass as well.
@@ -158,12 +167,10 @@ impl Authorities {
         listed: &Listed,
         below_count: usize,
         depth: usize,
-        usage: Use,
+        usage: Use<'_>,
     ) -> Result<(), AuthorityFault> {
         listed.limits.check(usage.purpose, below_count, usage.now)?;
-        if self.revocations.contains(&listed.der) {
-            return Err(AuthorityFault::AuthorityRevoked);
-        }
+        self.check_issuer(&listed.der, usage)?;
         let Some(issuer) = listed.issuer.as_ref().filter(|_| depth < LISTED_DEPTH_MAX) else { return Ok(()) };
         let above = self.anchors.iter().zip(&self.listed).filter(|(anchor, _)| *anchor.subject == **issuer);
         let verdicts = above.map(|(_, above)| self.check_listed(above, below_count + 1, depth + 1, usage));

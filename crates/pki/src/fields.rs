@@ -89,6 +89,13 @@ impl<'a> Fields<'a> {
         Some(self.extensions.iter().find(|extension| has_id(extension, id))?.last()?.value())
     }
 
+    /// Whether it has a critical extension besides these.
+    pub(crate) fn has_other_critical(&self, known: &[ObjectIdentifier]) -> bool {
+        let is_critical =
+            |extension: &&Vec<AnyRef<'_>>| extension.get(1).is_some_and(|flag| flag.decode_as().unwrap_or(false));
+        self.extensions.iter().filter(is_critical).any(|extension| !known.iter().any(|id| has_id(extension, *id)))
+    }
+
     /// Whether its basic constraints say `CA:TRUE`; `None` if it has none.
     pub(crate) fn is_authority(&self) -> Option<bool> {
         let constraints = Vec::<AnyRef<'_>>::from_der(self.extension(BASIC_CONSTRAINTS)?).unwrap_or_default();

@@ -25,6 +25,7 @@ mod fields;
 mod file;
 mod identity;
 mod limits;
+mod name_constraints;
 mod pem;
 mod provider;
 mod revocation;

@@ -15,6 +15,24 @@ const ANY_PURPOSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0"
 const SERVER_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
 const CLIENT_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
 
+/// The extensions that OpenSSL accepts as critical in a CA certificate.
+const KNOWN_EXTENSIONS: &[ObjectIdentifier] = &[
+    ObjectIdentifier::new_unwrap("2.5.29.15"),             // keyUsage
+    ObjectIdentifier::new_unwrap("2.5.29.17"),             // subjectAltName
+    ObjectIdentifier::new_unwrap("2.5.29.19"),             // basicConstraints
+    ObjectIdentifier::new_unwrap("2.5.29.30"),             // nameConstraints
+    ObjectIdentifier::new_unwrap("2.5.29.31"),             // crlDistributionPoints
+    ObjectIdentifier::new_unwrap("2.5.29.32"),             // certificatePolicies
+    ObjectIdentifier::new_unwrap("2.5.29.33"),             // policyMappings
+    ObjectIdentifier::new_unwrap("2.5.29.36"),             // policyConstraints
+    ObjectIdentifier::new_unwrap("2.5.29.37"),             // extendedKeyUsage
+    ObjectIdentifier::new_unwrap("2.5.29.54"),             // inhibitAnyPolicy
+    ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.1.7"),     // sbgp-ipAddrBlock
+    ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.1.8"),     // sbgp-autonomousSysNum
+    ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.48.1.5"),  // noCheck
+    ObjectIdentifier::new_unwrap("2.16.840.1.113730.1.1"), // nsCertType
+];
+
 /// The extended key usage that a chain must allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -39,6 +57,10 @@ pub enum AuthorityFault {
     PathLenConstraintViolated,
     /// A revocation list has the CA certificate.
     AuthorityRevoked,
+    /// The CA certificate has a critical extension that is not known.
+    UnknownCriticalExtension,
+    /// The name constraints of the CA do not allow a name of the certificate.
+    NameConstraintViolation,
 }
 
 impl fmt::Display for AuthorityFault {
@@ -51,6 +73,8 @@ impl fmt::Display for AuthorityFault {
             Self::EndEntityUsedAsCa => "its issuer lacks CA:TRUE or keyCertSign",
             Self::PathLenConstraintViolated => "its chain is longer than the pathlen of a CA allows",
             Self::AuthorityRevoked => "its CA is revoked",
+            Self::UnknownCriticalExtension => "its CA has an unknown critical extension",
+            Self::NameConstraintViolation => "the name constraints of its CA do not allow its name",
         })
     }
 }
@@ -67,6 +91,7 @@ pub(crate) struct Limits {
     purposes: Option<Vec<ObjectIdentifier>>,
     /// How many CAs may stand between this one and an end entity.
     path_length: Option<usize>,
+    has_unknown_critical: bool,
 }
 
 impl Limits {
@@ -83,6 +108,7 @@ impl Limits {
             may_sign: is_authority && usage != Some(false),
             purposes: fields.purposes(),
             path_length: fields.path_length(),
+            has_unknown_critical: fields.has_other_critical(KNOWN_EXTENSIONS),
         })
     }
 
@@ -95,6 +121,7 @@ impl Limits {
         let allows = |purposes: &Vec<_>| purposes.contains(&wanted) || purposes.contains(&ANY_PURPOSE);
         match () {
             () if !self.may_sign => Err(AuthorityFault::EndEntityUsedAsCa),
+            () if self.has_unknown_critical => Err(AuthorityFault::UnknownCriticalExtension),
             () if now < *self.validity.start() => Err(AuthorityFault::AuthorityNotValidYet),
             () if now > *self.validity.end() => Err(AuthorityFault::AuthorityExpired),
             () if !self.purposes.as_ref().is_none_or(allows) => Err(other_purpose),

@@ -62,6 +62,7 @@ fn a_ca_vouches_only_within_its_own_limits() {
     files.authority("last", "root", &format!("{CA},pathlen:0"), 9);
     files.authority("below", "last", CA, 9);
     files.authority("signer", "root", &format!("{CA} keyUsage=critical,digitalSignature"), 9);
+    files.authority("odd", "", &format!("{CA} 1.2.3.4=critical,DER:0500"), 9);
     files.authority("app", "", "extendedKeyUsage=clientAuth", 9);
     files.shell("openssl req -x509 -config /dev/null -key old.key -subj /CN=old -days 9 -addext basicConstraints=CA:TRUE -out renewed.crt; cp old.key renewed.key");
     for (listed, sent, expected) in [
@@ -77,6 +78,7 @@ fn a_ca_vouches_only_within_its_own_limits() {
         ("last root", "below", "PathLenConstraintViolated"),
         ("below last root", "", "PathLenConstraintViolated"),
         ("root", "signer", "EndEntityUsedAsCa"),
+        ("odd", "", "UnknownCriticalExtension"),
         ("app", "", "EndEntityUsedAsCa"),
     ] {
         let issuer = sent.split_whitespace().chain(listed.split(' ')).next().unwrap();
@@ -112,5 +114,38 @@ fn a_revoked_certificate_is_refused_anywhere_in_the_chain() {
     files.shell("sed 's/CERTIFICATE/X509 CRL/' root.crt > wrong.pem; head -c 100 sub.crl > cut.pem");
     for (file, why) in [("root.crt", "no revocation list"), ("wrong.pem", "is damaged"), ("cut.pem", "is cut off")] {
         assert!(read(file).unwrap_err().contains(why), "{file}");
+    }
+}
+
+#[test]
+#[ignore = "needs OpenSSL"]
+fn name_constraints_apply_to_common_names_and_from_every_listed_ca() {
+    let files = Directory::new("names");
+    let permitted = "permitted;DNS:good.test,permitted;IP:10.0.0.0/255.0.0.0";
+    files.authority("root", "", CA, 9);
+    files.authority(
+        "limited",
+        "root",
+        &format!("{CA} 'nameConstraints=critical,{permitted},excluded;DNS:x.good.test'"),
+        9,
+    );
+    files.authority("sub", "limited", CA, 9);
+    for (name, alternative, is_accepted) in [
+        ("a.GOOD.test", "email:a@b.c", true),
+        ("ann", "IP:10.1.2.3", true),
+        ("a.bad.test", "DNS:good.test", true),
+        ("a.bad.test", "email:a@b.c", false),
+        ("notgood.test", "email:a@b.c", false),
+        ("a.x.good.test", "email:a@b.c", false),
+        ("ann", "DNS:bad.test", false),
+        ("ann", "IP:11.1.2.3", false),
+    ] {
+        files.authority(name, "sub", &format!("basicConstraints=CA:FALSE subjectAltName={alternative}"), 9);
+        files.shell(&format!("cp {name}.crt client.crt"));
+        for (listed, sent) in [("root", "sub limited"), ("limited root", "sub"), ("sub limited root", "")] {
+            let found = files.verdict_on_client(listed, sent, Revocations::default());
+            assert_eq!(found.contains("Ok"), is_accepted, "{name}, {alternative}, {listed}: {found}");
+            assert_eq!(files.openssl_accepts_client(listed, sent), is_accepted, "{name}, {alternative}, {listed}");
+        }
     }
 }

@@ -1,0 +1,72 @@
+//! The name constraints of a CA (RFC 5280, section 4.2.1.10), as far as OpenSSL applies them and webpki does not: to a
+//! common name that stands for a host name, and from a listed CA above the one at which a chain ends.
+
+use pkcs8::ObjectIdentifier;
+use pkcs8::der::asn1::AnyRef;
+use pkcs8::der::{Decode as _, Tag, TagNumber, Tagged as _};
+
+use crate::certificate::Certificate;
+use crate::fields::{ALTERNATIVE_NAMES, Fields};
+
+const NAME_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.30");
+const PERMITTED: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
+const HOST: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(2) };
+const URI: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(6) };
+const IP_ADDRESS: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(7) };
+
+/// The host names, URIs and IP addresses of an end entity.
+#[derive(Default)]
+pub(crate) struct Names(Vec<(Tag, Vec<u8>)>);
+
+impl Names {
+    pub(crate) fn of(der: &[u8]) -> Self {
+        let extension = Fields::parse_leniently(der).and_then(|fields| fields.extension(ALTERNATIVE_NAMES));
+        let alternatives = extension.and_then(|value| Vec::<AnyRef<'_>>::from_der(value).ok()).unwrap_or_default();
+        let known = alternatives.iter().filter(|name| [HOST, URI, IP_ADDRESS].contains(&name.tag()));
+        let mut names: Vec<_> = known.map(|name| (name.tag(), name.value().to_vec())).collect();
+        let common_name = Certificate::read(der).unwrap_or_default().common_name;
+        if is_host_name(&common_name) && names.iter().all(|(kind, _)| *kind != HOST) {
+            names.push((HOST, common_name.into_bytes()));
+        }
+        Self(names)
+    }
+
+    /// Whether a CA may vouch for all of these names.
+    pub(crate) fn are_allowed_by(&self, authority: &[u8]) -> bool {
+        let constraints = Fields::parse_leniently(authority).and_then(|fields| fields.extension(NAME_CONSTRAINTS));
+        constraints.is_none_or(|constraints| self.check(constraints).is_some())
+    }
+
+    /// `None` if a name is not allowed, or the constraints are damaged.
+    fn check(&self, constraints: &[u8]) -> Option<()> {
+        for list in Vec::<AnyRef<'_>>::from_der(constraints).ok()? {
+            let subtrees: Vec<Vec<AnyRef<'_>>> = AnyRef::new(Tag::Sequence, list.value()).ok()?.decode_as().ok()?;
+            for (kind, name) in &self.0 {
+                let bases = subtrees.iter().filter_map(|subtree| subtree.first()).filter(|base| base.tag() == *kind);
+                let is_listed = bases.clone().any(|base| is_within(*kind, name, base.value()));
+                let is_allowed = if list.tag() == PERMITTED { is_listed || bases.count() == 0 } else { !is_listed };
+                is_allowed.then_some(())?;
+            }
+        }
+        Some(())
+    }
+}
+
+/// As in OpenSSL, a common name counts as a host name only if it has at least two labels.
+fn is_host_name(text: &str) -> bool {
+    let is_label = |label: &str| {
+        !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    };
+    text.contains('.') && text.split('.').all(is_label)
+}
+
+fn is_within(kind: Tag, name: &[u8], base: &[u8]) -> bool {
+    if kind == IP_ADDRESS {
+        let (network, mask) = base.split_at(base.len() / 2);
+        return name.len() == network.len() && (0..name.len()).all(|at| (name[at] ^ network[at]) & mask[at] == 0);
+    }
+    let host = if kind == URI { name.split(|byte| b":/".contains(byte)).nth(3).unwrap_or_default() } else { name };
+    host.to_ascii_lowercase().strip_suffix(&*base.to_ascii_lowercase()).is_some_and(|labels| {
+        labels.is_empty() || base.is_empty() || base.starts_with(b".") || kind == HOST && labels.ends_with(b".")
+    })
+}
