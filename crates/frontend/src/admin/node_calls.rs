@@ -136,6 +136,9 @@ pub(crate) async fn cancel(node: &Service, request: CancelRequest) -> CallResult
     Ok(step(format!("cancel: {}", operation.title())))
 }
 
+const OTHERS_NEED_SECRET: &str =
+    "WARNING: give it to all sidecars and Sentinels too, within an hour and before any node restarts";
+
 /// Sets a directive on all nodes that answer. Each of them checks the value before any node applies it.
 pub(crate) async fn set(node: &Service, request: SetRequest) -> CallResult {
     if let Some(setting) = of_topology(&request) {
@@ -158,7 +161,10 @@ pub(crate) async fn set(node: &Service, request: SetRequest) -> CallResult {
         })?;
     }
     if silent.is_empty() {
-        return Ok(step(format!("set {} on all nodes", request.name)));
+        let mut outcome = step(format!("set {} on all nodes", request.name));
+        let is_secret = ["cluster-secret", "masterauth"].iter().any(|name| request.name.eq_ignore_ascii_case(name));
+        outcome.steps.extend(is_secret.then(|| OTHERS_NEED_SECRET.to_owned()));
+        return Ok(outcome);
     }
     let silent: Vec<String> = silent.iter().map(|shown| shown.address.clone()).collect();
     let done = format!("set {} on {} of {} nodes", request.name, nodes.len(), nodes.len() + silent.len());
