@@ -96,3 +96,16 @@ fn a_new_master_keeps_the_settings_of_a_shard_without_keys() {
         assert_eq!(trio.nodes[next].info("maxmemory"), value);
     }
 }
+
+#[test]
+fn an_edit_on_one_replicated_server_reaches_the_shard() {
+    let mut trio = Trio::start(&["--maxmemory", "5000000"]);
+    let leader = trio.leader();
+    let follower = trio.others(leader)[0];
+    let edited = &mut trio.nodes[follower];
+    wait_for("the record", || edited.directory().join("data/configured-settings").exists().then_some(()));
+    edited.kill();
+    edited.replace_argument("5000000", "9000000");
+    edited.restart();
+    wait_for("the edit", || (trio.nodes[leader].info("maxmemory") == "9000000").then_some(()));
+}

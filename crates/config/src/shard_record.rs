@@ -1,4 +1,4 @@
-//! Finds the directives of a shard that an operator has changed in a cluster node's configuration since its last start.
+//! Finds the directives of a shard that an operator has changed in a node's configuration since its last start.
 //! Only these replace the values that the shard has stored, so a restart does not undo a `CONFIG SET`.
 //!
 //! The file [`SHARD_RECORD`] in `dir` has the line [`HEAD`], and then lines of a name and a value: those of the last start,
@@ -46,7 +46,7 @@ impl Config {
 
     /// Compares the configuration with the record. Call it before the node has clients.
     pub fn find_shard_edits(&self) {
-        let Some(recorded) = self.read_shard_record().filter(|_| self.current().cluster_enabled) else { return };
+        let Some(recorded) = self.read_shard_record() else { return };
         // Leaving out `appendfsync` changes nothing.
         let is_meant = |pair: &Pair| pair.0 != "appendfsync" || self.sets_durability();
         *self.shared.shard_edits.lock() = self

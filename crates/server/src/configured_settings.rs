@@ -1,4 +1,4 @@
-//! Gives the shard of a cluster node the directives that an operator has changed in the node's configuration.
+//! Gives the shard of a node the directives that an operator has changed in the node's configuration.
 
 use std::time::Duration;
 
@@ -10,8 +10,9 @@ const RETRY_AFTER: Duration = Duration::from_millis(250);
 /// Applies the edits in the configuration of this start. Then warns of each other value that the shard
 /// does not have.
 pub(crate) async fn share_edits(node: &Node, config: &Config) {
-    if !config.current().cluster_enabled {
-        return;
+    if node.stands_alone() {
+        // It applies its whole configuration, but may have peers at its next start.
+        return config.record_shard_settings();
     }
     if config.shard_edits().is_empty() {
         // Write the record before the wait below, which lasts as long as the shard has no majority.
