@@ -1,9 +1,9 @@
 //! `CONFIG SET` of a shard's directives on the normal port, where every node also holds hidden replicas of other shards.
 
-use crate::harness::nodes::Nodes;
+use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::server::FILE;
 use crate::harness::trio::Trio;
-use crate::harness::{Value, wait_for};
+use crate::harness::{Client, Value, wait_for};
 
 #[test]
 fn each_shard_has_its_own_settings_and_keeps_them_after_a_failover() {
@@ -108,4 +108,20 @@ fn an_edit_on_one_replicated_server_reaches_the_shard() {
     edited.replace_argument("5000000", "9000000");
     edited.restart();
     wait_for("the edit", || (trio.nodes[leader].info("maxmemory") == "9000000").then_some(()));
+}
+
+#[test]
+fn a_restart_does_not_bring_back_an_older_value_from_the_proxy_port() {
+    let mut nodes = Nodes::create_with(3, 0, &["cluster-replication-factor 1", &format!("proxy-port {FREE_PORT}")]);
+    let at = nodes.master_of(0, "a");
+    assert_eq!(Client::connect(nodes.proxy_port(0)).run("CONFIG SET maxmemory 5000000 timeout 777"), Value::ok());
+    for line in ["SET a 1", "CONFIG SET maxmemory 9000000"] {
+        assert_eq!(nodes.client(at).run(line), Value::ok());
+    }
+    nodes.list[at].kill();
+    nodes.list[at].restart();
+    let mut client = nodes.client(at);
+    wait_for("the shared values", || (client.run("CONFIG GET timeout").elements()[1].text() == "777").then_some(()));
+    wait_for("the master", || (client.run("SET a 2") == Value::ok()).then_some(()));
+    assert_eq!(nodes.list[at].info("maxmemory"), "9000000");
 }

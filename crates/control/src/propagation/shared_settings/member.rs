@@ -128,7 +128,11 @@ fn catch_up(node: &ControlPlane, call: &Call) {
     let adopted = adopt(node, call);
     // In a cluster, the node may have brought a new shard, or have proposed the settings of its file as a new leader.
     if node.cluster().is_some() {
-        propose(node, &of_shard(&adopted));
+        // Any other shard may have got a newer value on the normal port.
+        let is_new = |replica: &Arc<Replica>| {
+            replica.shard.applied.revision() == 0 || !node.propagation.applied_settings.was_configured(replica)
+        };
+        propose(node, led(node).into_iter().filter(is_new), &of_shard(&adopted));
     }
 }
 
@@ -144,7 +148,7 @@ async fn set(node: &ControlPlane, call: &Call) -> Result<Vec<GroupId>, NotDone> 
     };
     let (mut shards, until) = (Vec::new(), Instant::now() + APPLIED_WITHIN);
     if !newest().is_empty() {
-        propose(node, &newest());
+        propose(node, led(node).into_iter(), &newest());
         let has_settings = |replica: &Arc<Replica>| node.propagation.applied_settings.has(replica, &newest());
         // Wait for the followers too, because CONFIG GET shows their values. Only the leaders decide the outcome.
         wait_until(until, || node.replicas().iter().all(has_settings)).await;
@@ -176,8 +180,8 @@ async fn rewrite(node: &ControlPlane) -> Result<(), NotDone> {
 }
 
 /// Proposes settings to the shards that this node leads, unless they have them.
-fn propose(node: &ControlPlane, pairs: &[(&'static str, String)]) {
-    for replica in led(node).iter().filter(|replica| !node.propagation.applied_settings.has(replica, pairs)) {
+fn propose(node: &ControlPlane, replicas: impl Iterator<Item = Arc<Replica>>, pairs: &[(&'static str, String)]) {
+    for replica in replicas.filter(|replica| !node.propagation.applied_settings.has(replica, pairs)) {
         replica.shard.propose_settings(pairs, node.clock.monotonic_ns());
     }
 }
