@@ -114,6 +114,23 @@ fn an_index_that_does_not_fit_is_not_built_further() {
 }
 
 #[test]
+fn new_indexes_of_a_few_documents_share_the_safety_margin() {
+    let (_server, mut client) = loaded_by(
+        "for key = 1, 2 do
+            local words = {}
+            for i = 1, 10000 do words[i] = 'w' .. ARGV[1] .. 'k' .. key .. 'n' .. i end
+            redis.call('HSET', ARGV[1] .. ':' .. key, 'text', table.concat(words, ' '))
+        end",
+    );
+    for index in 0..20 {
+        let reply = client.run(&format!("FT.CREATE i{index} SCHEMA text TEXT NOSTEM"));
+        assert!(reply == Value::ok() || reply.is_error(NODE_OOM), "{reply:?}");
+    }
+    assert!(client.run("FT.SEARCH i19 w0k1n1 TIMEOUT 1").is_error(""));
+    assert_eq!(client.run("DBSIZE"), Value::Integer(20));
+}
+
+#[test]
 fn a_document_whose_index_does_not_fit_is_refused_or_waits() {
     let (_server, mut client) = loaded_by("");
     let words: String = (0..300_000).map(|word| format!("w{word:x} ")).collect();

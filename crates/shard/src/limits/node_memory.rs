@@ -54,6 +54,8 @@ pub struct NodeMemory {
     measuring: Mutex<()>,
     /// The capacity at the last measurement, with the memory for snapshots.
     measured_capacity_bytes: AtomicU64,
+    /// How much of its safety margin the process used at the last measurement.
+    used_margin_bytes: AtomicU64,
     snapshot_bytes: AtomicU64,
     limit_bytes: AtomicU64,
     data_bytes: AtomicU64,
@@ -81,6 +83,7 @@ impl Default for NodeMemory {
             probe: OnceLock::new(),
             measuring: Mutex::default(),
             measured_capacity_bytes: AtomicU64::new(UNKNOWN),
+            used_margin_bytes: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(0),
             limit_bytes: AtomicU64::new(0),
             data_bytes: AtomicU64::new(0),
@@ -113,6 +116,7 @@ impl NodeMemory {
             self.limit_bytes.store(sample.limit_bytes, Relaxed);
             self.measured_data_bytes.store(data_bytes, Relaxed);
             self.index_growth_bytes.store(0, Relaxed);
+            self.used_margin_bytes.store(sample.free_bytes.min(0).unsigned_abs(), Relaxed);
             self.measured_capacity_bytes.store(data_bytes.saturating_add_signed(sample.free_bytes), Relaxed);
         }
         Some(sample)
@@ -167,7 +171,8 @@ impl NodeMemory {
 
     /// What search indexes may still allocate; see [`MemorySample::spare_bytes`].
     pub(super) fn index_room_bytes(&self) -> u64 {
-        self.free_bytes().saturating_add(self.limit_bytes.load(Relaxed) / MARGIN_SHARE / 2)
+        let margin_bytes = self.limit_bytes.load(Relaxed) / MARGIN_SHARE / 2;
+        self.free_bytes().saturating_add(margin_bytes.saturating_sub(self.used_margin_bytes.load(Relaxed)))
     }
 
     /// Records that the data of a shard has changed its size.
