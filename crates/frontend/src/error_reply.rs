@@ -14,7 +14,8 @@ pub(crate) const LOADING: &str = "LOADING Redis is loading the dataset in memory
 pub(crate) fn superseded(rival: &control::Rival) -> String {
     format!(
         "{rival}, and this server has other data. REPLICAOF with the master's address discards that data. \
-         REPLICAOF NO ONE makes this server a separate master"
+         REPLICAOF NO ONE makes this server a separate master. With initial-members, restart it with an empty dir \
+         instead"
     )
 }
 
