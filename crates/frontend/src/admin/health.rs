@@ -234,7 +234,12 @@ pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
         let text = "a memory rlimit was set after the start, so the node may end before it answers -OOM".to_owned();
         warning("maxmemory", text, "restart the node under that limit")
     });
-    expiring.into_iter().chain(unverified).chain(unchecked).chain(unsaved).chain(runaway).chain(forwarded).chain(late)
+    let unnamed = sentinels::last_of_a_name(node).map(|sentinel| {
+        let text = format!("clients find no master under the name that only the dead Sentinel {sentinel} knew");
+        warning("sentinel monitor", text, "give the other Sentinels that master name, if clients use it")
+    });
+    let others = [runaway, forwarded, late, unnamed].into_iter().flatten();
+    [expiring, unverified, unchecked].into_iter().flatten().chain(unsaved).chain(others)
 }
 
 /// The directive that announces a port on which the node does not listen, at the node's own address.

@@ -106,6 +106,18 @@ impl SentinelHellos {
         counts.into_values().min()
     }
 
+    /// The address of a dead Sentinel with a master name that none of the live ones knows.
+    pub(crate) fn last_of_a_name(&self, now_ns: u64) -> Option<String> {
+        let all = self.by_id.lock();
+        let within = |ns| all.values().filter(move |heard| now_ns.saturating_sub(heard.at_ns) < ns);
+        let is_replaced = |dead: &Heard, name| {
+            within(SILENT_NS).any(|live| live.address == dead.address || live.names.contains_key(name))
+        };
+        within(SILENT_NS).next()?;
+        let last = within(FORGOTTEN_NS).find(|heard| !heard.names.keys().all(|name| is_replaced(heard, name)))?;
+        Some(last.address.clone())
+    }
+
     /// The address in a current report of this kind, which is one of [`REPORTS`].
     pub(crate) fn report(&self, kind: &str, now_ns: u64) -> Option<String> {
         let all = self.by_id.lock();
@@ -134,6 +146,20 @@ mod tests {
         let counts = [hello("a", "right"), hello("b", "right"), hello("c", "typo"), hello("b", "typo")];
         assert_eq!(counts, [Some(1), Some(2), Some(1), Some(2)]);
         assert_eq!(hellos.fewest_of_one_name(SILENT_NS), None);
+    }
+
+    #[test]
+    fn a_master_name_is_missed_until_another_sentinel_takes_it_or_the_address() {
+        for (port, name) in [(1, "typo"), (3, "right")] {
+            let hellos = SentinelHellos::default();
+            let hello = |id: &str, port: u16, name: &str, now_ns| {
+                hellos.record(format!("10.0.0.1,{port},{},1,{name}", id.repeat(ID_BYTES)).as_bytes(), now_ns);
+                hellos.last_of_a_name(now_ns)
+            };
+            assert_eq!([hello("a", 1, "right", 0), hello("b", 2, "typo", 0)], [None, None]);
+            assert_eq!(hello("b", 2, "typo", SILENT_NS).as_deref(), Some("10.0.0.1:1"));
+            assert_eq!(hello("c", port, name, SILENT_NS), None);
+        }
     }
 
     #[test]

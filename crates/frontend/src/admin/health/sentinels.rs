@@ -40,6 +40,11 @@ pub(super) fn of_second_master(node: &Service) -> Option<Problem> {
     node.control.home().leads().then(|| problem("leader", text, &advice))
 }
 
+/// On the master: a dead Sentinel that was the last one to know one of the master's names.
+pub(super) fn last_of_a_name(node: &Service) -> Option<String> {
+    node.replication.sentinel_hellos.last_of_a_name(node.clock.monotonic_ns()).filter(|_| node.control.home().leads())
+}
+
 fn report(node: &Service, kind: &str) -> Option<String> {
     node.replication.sentinel_hellos.report(kind, node.clock.monotonic_ns())
 }
