@@ -137,7 +137,11 @@ impl LoadError {
     /// Where the error is. It quotes no value, so every operator may see it.
     pub fn location(&self) -> String {
         match &self.origin {
-            Origin::File { path, line } => format!("{}, line {line}", path.display()),
+            Origin::File { path, line } => {
+                let known = self.line.split_whitespace().next().and_then(param);
+                let directive = known.map(|known| format!(" ({})", known.name)).unwrap_or_default();
+                format!("{}, line {line}{directive}", path.display())
+            }
             Origin::Unreadable => self.reason.clone(),
             Origin::Variable(_) | Origin::Flags | Origin::Defaults => "its directives do not fit together".to_owned(),
         }
