@@ -45,6 +45,9 @@ fn a_configuration_file_that_would_stop_the_next_start_is_a_problem() {
         ("maxclients many", ", line 2"),
         ("cluster-enabled yes", "cluster-enabled has changed"),
         ("logfile missing/cairn.log", "the directory of its logfile"),
+        ("logfile /", "it cannot write its logfile"),
+        ("unixsocket /", "it cannot create its unixsocket"),
+        ("election-timeout-ms 1000 2000", "election-timeout-ms has changed"),
         ("loadmodule missing.wasm", "the module missing.wasm"),
         ("initial-members 127.0.0.1:1 127.0.0.1:2", "initial-members does not list this node"),
         (&format!("proxy-port {port}"), "is taken"),
@@ -56,4 +59,11 @@ fn a_configuration_file_that_would_stop_the_next_start_is_a_problem() {
     admin.says("status", 5, "could not start again, because of its configuration");
     fs::write(&file, "timeout 200\n").unwrap();
     admin.says("status", 0, "OK");
+}
+
+#[test]
+fn an_announced_address_without_a_listener_gets_a_warning() {
+    let (server, admin) = alone("--bind 127.0.0.1");
+    assert!(!server.client().run("CONFIG SET replica-announce-ip 127.0.0.9").is_error(""));
+    admin.await_status(0, "an address on which the node does not listen");
 }

@@ -43,6 +43,16 @@ pub(crate) async fn await_local_index(settings: &Settings) -> anyhow::Result<usi
     }
 }
 
+/// Whether `bind` covers this node's address in `initial-members`. If it has none, any address but loopback counts.
+pub(crate) fn is_bound(settings: &Settings) -> bool {
+    let listed = local_index(settings).map(|index| addresses(&settings.initial_members[index]));
+    let covers =
+        |ip: &IpAddr| ip.is_unspecified() || listed.as_ref().map_or_else(|_| !ip.is_loopback(), |own| own.contains(ip));
+    settings.bind.iter().any(|address| {
+        address.host.ends_with('*') || addresses(&Member { host: address.host.clone(), port: 0 }).iter().any(covers)
+    })
+}
+
 /// No member has this node's port and an address of this machine.
 #[derive(Debug)]
 struct NotListed(String);
@@ -123,6 +133,15 @@ mod tests {
         settings.initial_members =
             members.iter().map(|(host, port)| Member { host: (*host).to_owned(), port: *port }).collect();
         settings
+    }
+
+    #[test]
+    fn bind_must_cover_the_address_that_peers_use() {
+        let covers = |members| {
+            ["*", "0.0.0.0", "127.0.0.2", "127.0.0.1"].map(|bind| is_bound(&settings(7000, &[bind], members)))
+        };
+        assert_eq!(covers(&[("127.0.0.2", 7000)]), [true, true, true, false]);
+        assert_eq!(covers(&[]), [true, true, false, false]);
     }
 
     #[test]

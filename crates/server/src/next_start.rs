@@ -6,6 +6,7 @@ use std::{fs, io};
 
 use anyhow::{anyhow, bail, ensure};
 use node::config::{Config, Disk, Invocation, Settings, load_with};
+use rustix::fs::{Access, access};
 
 use crate::net::listen;
 use crate::process::{environment, restart};
@@ -13,7 +14,10 @@ use crate::{initial_members, tls};
 
 /// Fails if the next start would fail, or would not take the place of this process. The error quotes no secret.
 pub(crate) fn check(config: &Config) -> io::Result<()> {
-    let checked = read(config).and_then(|next| next.map_or(Ok(()), |next| compare(config, &next)));
+    let checked = read(config).and_then(|next| match next {
+        Some(next) => compare(config, &next).and_then(|()| check_outputs(&next)),
+        None => check_outputs(&config.current()),
+    });
     checked.map_err(|why| io::Error::other(format!("{why:#}")))
 }
 
@@ -38,6 +42,10 @@ fn compare(config: &Config, next: &Settings) -> anyhow::Result<()> {
     let dir = |settings: &Settings| fs::canonicalize(&settings.dir).ok();
     ensure!(dir(next) == dir(now), "it names another dir, {}", next.dir);
     ensure!(next.cluster_enabled == now.cluster_enabled, "cluster-enabled has changed");
+    ensure!(
+        next.election_timeout_ms == now.election_timeout_ms,
+        "election-timeout-ms has changed, which needs a restart of all nodes at once"
+    );
     let has_lost_members = next.initial_members.is_empty() && now.initial_members.len() > 1 && !now.cluster_enabled;
     ensure!(!has_lost_members || next.replicaof.is_some(), "it lacks initial-members");
     ensure!(
@@ -53,6 +61,10 @@ fn compare(config: &Config, next: &Settings) -> anyhow::Result<()> {
     }
     if next.bind != now.bind {
         listen::open(&next.bind, "bind", 0, 1)?;
+        ensure!(
+            initial_members::is_bound(next) || !initial_members::is_bound(now),
+            "its bind lacks the address that other machines use"
+        );
     }
     for (directive, port) in ports(next).into_iter().filter(|(_, port)| ports(now).iter().all(|(_, own)| own != port)) {
         listen::on(next, directive, port)?;
@@ -64,6 +76,26 @@ fn compare(config: &Config, next: &Settings) -> anyhow::Result<()> {
     if next.tls != now.tls {
         tls::check_files(next)?;
     }
+    Ok(())
+}
+
+/// Checks that the process may create or open the files that it writes outside `dir`.
+fn check_outputs(settings: &Settings) -> anyhow::Result<()> {
+    let may_write = |path: &Path| access(path, Access::WRITE_OK).is_ok();
+    let may_create = |path: &Path| may_write(&path.with_file_name("."));
+    for (directive, name) in [("logfile", &settings.logfile), ("audit-log-file", &settings.audit.file)] {
+        let path = Path::new(name);
+        let opens = || if path.exists() { !path.is_dir() && may_write(path) } else { may_create(path) };
+        ensure!(
+            ["", "stdout", "syslog"].contains(&name.as_str()) || opens(),
+            "it cannot write its {directive}, {name}"
+        );
+    }
+    let socket = Path::new(&settings.unixsocket);
+    ensure!(
+        settings.unixsocket.is_empty() || !socket.is_dir() && may_create(socket),
+        "it cannot create its unixsocket"
+    );
     Ok(())
 }
 

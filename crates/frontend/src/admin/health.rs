@@ -3,6 +3,7 @@
 
 mod sentinels;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -230,6 +231,10 @@ pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
         let text = format!("{directive} sends clients to a port on which the node does not listen");
         warning(directive, text, "correct it, unless that port is forwarded to the node")
     });
+    let unbound = announces_unbound_address(&node.config.current()).then(|| {
+        let text = "replica-announce-ip sends clients to an address on which the node does not listen".to_owned();
+        warning("replica-announce-ip", text, "correct it, unless that address is forwarded to the node")
+    });
     let late = (node.process.memory.probe.has_late_rlimit)().then(|| {
         let text = "a memory rlimit was set after the start, so the node may end before it answers -OOM".to_owned();
         warning("maxmemory", text, "restart the node under that limit")
@@ -238,8 +243,16 @@ pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
         let text = format!("clients find no master under the name that only the dead Sentinel {sentinel} knew");
         warning("sentinel monitor", text, "give the other Sentinels that master name, if clients use it")
     });
-    let others = [runaway, forwarded, late, unnamed].into_iter().flatten();
+    let others = [runaway, forwarded, unbound, late, unnamed].into_iter().flatten();
     [expiring, unverified, unchecked].into_iter().flatten().chain(unsaved).chain(others)
+}
+
+/// Whether a server announces an IP address that its `bind` rules out.
+fn announces_unbound_address(settings: &Settings) -> bool {
+    let ip = |host: &str| host.parse::<IpAddr>().ok().filter(|ip| !ip.is_unspecified());
+    let announced = settings.replication.announced_host().and_then(ip).filter(|_| !settings.cluster_enabled);
+    announced
+        .is_some_and(|announced| settings.bind.iter().all(|bound| ip(&bound.host).is_some_and(|ip| ip != announced)))
 }
 
 /// The directive that announces a port on which the node does not listen, at the node's own address.
