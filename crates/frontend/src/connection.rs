@@ -2,7 +2,7 @@
 //!
 //! Reads run on the connection's own task. Writes are staged and added to the shard's open batch once per socket read.
 //! The connection waits for their replies before it reads more, so replies keep their order without bookkeeping. The
-//! connection continues to read from a client that does not read its replies ([`transfer`]).
+//! connection continues to read from a client that does not read its replies (`transfer`).
 //!
 //! [`Connection::advance`] runs commands without awaiting anything, and returns a [`Next`] that says what to wait for.
 //! [`Connection::serve`] performs that step and calls `advance` again.

@@ -26,9 +26,9 @@
 //! - `leftovers` removes the parts of large values that a killed copy has left in the target.
 //!
 //! The caller decides where the commands run. A server that loads its own files runs them through its shard's log, and
-//! treats no key as expired until all of them have run ([`Source`] says why). [`send`] sends them to another server.
+//! treats no key as expired until all of them have run ([`Source`] says why). [`send()`] sends them to another server.
 //!
-//! [`send`] and [`copy`] check the target before they write, and compare it with the source before they report success.
+//! [`send()`] and [`copy()`] check the target before they write, and compare it with the source before they report success.
 //!
 //! Not here: the format of RDB (`rdb`), what commands do (`commands`), and when a server loads files (`server`).
 

@@ -91,7 +91,7 @@ const QUEUE_MAX: usize = 4;
 pub struct FrozenState {
     /// The encoded chunks, ended by `None`. If the channel closes before that, the encoder has stopped.
     chunks: mpsc::Receiver<Option<Bytes>>,
-    /// Lets INFO show that a snapshot is being saved: see [`crate::shard::Shard::saving`].
+    /// Lets INFO show that a snapshot is being saved: see `saving`.
     _saving: Arc<()>,
 }
 

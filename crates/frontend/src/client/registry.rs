@@ -81,7 +81,7 @@ pub(crate) struct Client {
     pub(crate) connected_ms: u64,
     /// Set to kill the client. The connection closes the next time it checks this flag.
     pub(crate) killed: AtomicBool,
-    /// The client has published on this node since [`Self::flush_messages`].
+    /// The client has published on this node since `flush_messages`.
     pub(crate) has_published: AtomicBool,
     /// The memory held for the client, in bytes. Only [`ClientMemoryLimit`] changes this.
     pub(crate) held_bytes: AtomicU64,

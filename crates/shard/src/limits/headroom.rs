@@ -114,7 +114,7 @@ impl Headroom {
         self.node.reply_bytes()
     }
 
-    /// What search indexes may still allocate on this node; see [`MemorySample::spare_bytes`].
+    /// What search indexes may still allocate on this node; see `MemorySample::spare_bytes`.
     pub(crate) fn index_room_bytes(&self) -> usize {
         usize::try_from(self.node.index_room_bytes()).unwrap_or(usize::MAX)
     }

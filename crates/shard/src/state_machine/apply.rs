@@ -10,7 +10,7 @@
 //! ops       | Item    | Blocked(7) | Read    | Item    |      Read takes its command from batch.reads
 //! replies   | run 1   | client     | run 1   | run 2   |
 //! ```
-//! All other replicas have only `reader`, and write no replies. A third cursor, [`Prefetcher`], loads the keys of the
+//! All other replicas have only `reader`, and write no replies. A third cursor, `Prefetcher`, loads the keys of the
 //! next items into the CPU cache before they run.
 
 use std::sync::Arc;

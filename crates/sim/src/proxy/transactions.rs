@@ -255,7 +255,7 @@ fn numbers(reply: &Value) -> Result<Vec<u64>, String> {
     reply.as_array().and_then(|values| values.iter().map(number).collect()).ok_or_else(|| misfit(reply))
 }
 
-/// Parses several arrays as [`numbers`] does, and joins them.
+/// Parses several arrays as [`numbers()`] does, and joins them.
 fn all_numbers(replies: &[Value]) -> Result<Vec<u64>, String> {
     Ok(replies.iter().map(numbers).collect::<Result<Vec<_>, _>>()?.concat())
 }
