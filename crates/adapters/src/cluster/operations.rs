@@ -10,7 +10,7 @@ use super::{Action, MigrationRequest};
 use crate::cluster::adapter::ClusterAdapter;
 
 impl ClusterAdapter {
-    /// CLUSTER DRAIN node-id [FORCE]
+    /// `CLUSTER DRAIN node-id [FORCE]`
     pub(super) fn drain(&self, arguments: Arguments<'_>) -> Result<Action, Refused> {
         let node = node_id(arguments, 2)?;
         let force = match arguments.len() {
