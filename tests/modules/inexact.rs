@@ -46,19 +46,36 @@ fn the_feed_has_each_value_that_redis_would_compute_differently_once() {
     assert_names(&mut server, &["large"]);
 }
 
-#[test]
-fn a_follower_names_the_keys_of_inexact_commands_and_of_other_defaults() {
-    let (mut server, listener) = (Server::start(&[]), TcpListener::bind(local(0)).expect("a free port"));
+fn line(text: &str) -> Vec<u8> {
+    encode(&text.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+}
+
+fn commandstats(failure_count: u32) -> Vec<u8> {
+    let text = format!("# Commandstats\r\ncmdstat_json.arrinsert:calls=9,failed_calls={failure_count}\r\n");
+    format!("${}\r\n{text}\r\n", text.len()).into_bytes()
+}
+
+fn accept(listener: &TcpListener) -> Client {
+    let (stream, _) = wait_for("a connection of the follower", || listener.accept().ok());
+    Client::over(stream, TIMEOUT).expect("it is open")
+}
+
+/// Plays an empty Redis 8 with this module, on which three JSON writes have failed. Returns the replication link too.
+fn follow_mock(server: &Server, module: &str) -> (TcpListener, Client) {
+    let listener = TcpListener::bind(local(0)).expect("a free port");
+    listener.set_nonblocking(true).expect("it is open");
     let port = listener.local_addr().expect("an address").port();
     run_all(&mut server.client(), &[&format!("REPLICAOF 127.0.0.1 {port}")]);
-    let mut replica = Client::over(listener.accept().expect("the replica").0, TIMEOUT).expect("it is open");
-    let line = |text: &str| encode(&text.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+    let mut replica = accept(&listener);
     loop {
         let words: Vec<String> = replica.reply().expect("a command").elements().iter().map(Value::text).collect();
         let reply = match (&*words[0], words.get(2).map(String::as_str)) {
             ("PSYNC", _) => break,
             ("PING", _) => b"+PONG\r\n".to_vec(),
-            ("HELLO", _) => line("version 8.8.0"),
+            ("HELLO", _) => {
+                [&b"*4\r\n+version\r\n+8.8.0\r\n+modules\r\n*1\r\n"[..], &line(&format!("name {module}"))].concat()
+            }
+            ("INFO", _) => commandstats(3),
             ("CONFIG", Some(name @ "bf-initial-size")) => line(&format!("{name} 500")),
             ("CONFIG", Some(name @ "ts-compaction-policy")) => line(&format!("{name} ")),
             ("CONFIG", Some(name @ "ts-ignore-max-val-diff")) => line(&format!("{name} 0.000000")),
@@ -69,6 +86,36 @@ fn a_follower_names_the_keys_of_inexact_commands_and_of_other_defaults() {
         replica.send(&reply).expect("it reads");
     }
     let full_sync = [format!("+FULLRESYNC {:040} 0\r\n$18\r\nREDIS0009", 1).as_bytes(), &[0xff], &[0; 8]].concat();
+    replica.send(&full_sync).expect("it reads");
+    (listener, replica)
+}
+
+#[test]
+fn a_follower_notices_a_json_write_that_fails_after_its_full_copy() {
+    let mut server = Server::start(&[]);
+    let (listener, _replica) = follow_mock(&server, "ReJSON");
+    let mut poller = accept(&listener);
+    for reply in [b"+PONG\r\n".to_vec(), commandstats(3), commandstats(0), commandstats(3)] {
+        poller.reply().expect("a command");
+        assert_names(&mut server, &[]);
+        poller.send(&reply).expect("it reads");
+    }
+    assert_names(&mut server, &["*"]);
+    assert!(server.process().output().contains("a JSON write has failed there"));
+}
+
+#[test]
+fn a_follower_that_cannot_see_failed_json_writes_says_so() {
+    let mut server = Server::start(&[]);
+    let (listener, _replica) = follow_mock(&server, "ReJSON");
+    drop(listener);
+    assert_names(&mut server, &["*"]);
+}
+
+#[test]
+fn a_follower_names_the_keys_of_inexact_commands_and_of_other_defaults() {
+    let mut server = Server::start(&[]);
+    let (_listener, mut replica) = follow_mock(&server, "bf");
     let exact = ["CF.ADD exact:1 a", "TS.ADD exact:2 1 1", "JSON.SET exact:3 $ 1", "TOPK.RESERVE top 5"];
     let inexact = [
         "TOPK.ADD top a",
@@ -78,7 +125,7 @@ fn a_follower_names_the_keys_of_inexact_commands_and_of_other_defaults() {
         "TS.INCRBY series 1",
         "JSON.SET half $ [0.5] FPHA FP16",
     ];
-    replica.send(&[full_sync, exact.map(line).concat(), inexact.map(line).concat()].concat()).expect("it reads");
+    replica.send(&[exact.map(line).concat(), inexact.map(line).concat()].concat()).expect("it reads");
     assert_names(&mut server, &["top", "sorted", "bloom", "series", "half"]);
 }
 

@@ -17,6 +17,7 @@ pub(crate) mod following;
 pub(crate) mod full_sync;
 pub(crate) mod good_replicas;
 pub(crate) mod join;
+mod partial_writes;
 pub(crate) mod roles;
 pub(crate) mod second_master;
 pub(crate) mod sentinel;

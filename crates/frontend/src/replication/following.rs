@@ -51,6 +51,8 @@ pub(crate) struct Progress {
     pub(crate) copies_begun: u32,
     /// The major version of the source, if the source has reported it.
     pub(crate) major_version: Option<u32>,
+    /// How many JSON writes had failed on the source before the last full copy, which has their partial changes.
+    pub(crate) copied_failure_count: u64,
 }
 
 impl Source {

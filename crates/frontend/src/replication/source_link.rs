@@ -36,6 +36,13 @@ pub(crate) struct Invitation {
     pub(crate) host: String,
 }
 
+/// The reply to HELLO. It is empty before Redis 6.
+#[derive(Default)]
+pub(crate) struct Hello {
+    pub(crate) major_version: Option<u32>,
+    pub(crate) modules: Vec<String>,
+}
+
 /// A connection that has logged in.
 pub(crate) struct SourceLink(Client<DynStream>);
 
@@ -64,12 +71,15 @@ impl SourceLink {
         }
     }
 
-    /// Asks the source for its major version with HELLO, which needs no ACL permission. Returns `None` if the source
-    /// does not know HELLO, which came with Redis 6.
-    pub(crate) async fn major_version(&mut self) -> io::Result<Option<u32>> {
-        let reply = self.unless_refused(&[b"HELLO", b"2"]).await?;
-        let version = reply.iter().flat_map(texts).skip_while(|text| text != "version").nth(1);
-        Ok(version.and_then(|version| version.split('.').next()?.parse().ok()))
+    /// Sends HELLO, which needs no ACL permission.
+    pub(crate) async fn hello(&mut self) -> io::Result<Hello> {
+        let Some(reply) = self.unless_refused(&[b"HELLO", b"2"]).await? else { return Ok(Hello::default()) };
+        let field = |map: &Value, name: &str| texts(map).into_iter().skip_while(|text| text != name).nth(1);
+        let modules = reply.as_array().unwrap_or_default().iter().filter_map(Value::as_array).flatten();
+        Ok(Hello {
+            major_version: field(&reply, "version").and_then(|version| version.split('.').next()?.parse().ok()),
+            modules: modules.filter_map(|module| field(module, "name")).collect(),
+        })
     }
 
     /// The directives with which the source gives new keys other options than Cairn does. Empty if it refuses CONFIG.

@@ -21,7 +21,8 @@ use shard::{DEMOTED, ImportStopped, Stage};
 
 use crate::persistence::loader::Loader;
 use crate::replication::following::{SCHEME, Source, address_of};
-use crate::replication::source_link::{Login, SILENT_MAX, SourceLink};
+use crate::replication::partial_writes;
+use crate::replication::source_link::{Hello, Login, SILENT_MAX, SourceLink};
 use crate::replication::source_pubsub::SourceMessages;
 use crate::service::Service;
 
@@ -80,14 +81,20 @@ impl Service {
             return Err(SyncError::Halted(reason));
         }
         let mut link = self.connect_to(source).await?;
+        let Hello { major_version, modules } = link.hello().await?;
+        source.update_progress(|progress| progress.major_version = major_version);
+        let has_partial_writes = partial_writes::are_possible(&mut link, &modules).await;
+        // Without an answer, every failure counts as new.
+        let failure_count =
+            if has_partial_writes { partial_writes::failure_count(&mut link).await.unwrap_or(0) } else { 0 };
         // The directives came with Redis 8.
-        let has_modules = source.progress().major_version >= Some(8);
-        let other_defaults = if has_modules { link.other_defaults().await? } else { Vec::new() };
+        let other_defaults = if major_version >= Some(8) { link.other_defaults().await? } else { Vec::new() };
         let mut link = link.introduce(&self.config.current()).await?;
         let known = self.position_in(&source.address).await;
         let (position, new_id) = match link.synchronize(known.as_ref().map(|(id, offset, _)| (&**id, *offset))).await? {
             PsyncReply::Full { id, offset } => {
                 let database = self.full_sync(&mut link, source, &id, offset).await?;
+                source.update_progress(|progress| progress.copied_failure_count = failure_count);
                 ((id, offset, database), None)
             }
             PsyncReply::Partial { id } => {
@@ -107,7 +114,11 @@ impl Service {
             loader.applied().await?;
         }
         source.update_progress(|progress| (progress.is_up, progress.copying, progress.offset) = (true, None, offset));
-        let ended = self.stream(&mut link, loader, source, &id, (offset, database), other_defaults).await;
+        let ended = tokio::select! {
+            biased;
+            ended = self.stream(&mut link, loader, source, &id, (offset, database), other_defaults) => ended,
+            never = partial_writes::watch(self, source), if has_partial_writes => match never {},
+        };
         if let Err(SyncError::Halted(reason)) = &ended {
             drop(link);
             // A failure to store the halt is harmless: either apply has already stored it, or the next link fails on
@@ -131,8 +142,6 @@ impl Service {
             self.join_shard(invitation).await.map_err(SyncError::link)?;
             return Err(SyncError::Over);
         }
-        let major_version = link.major_version().await?;
-        source.update_progress(|progress| progress.major_version = major_version);
         Ok(link)
     }
 
