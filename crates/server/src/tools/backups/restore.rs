@@ -206,7 +206,7 @@ impl Restore<'_> {
             let other_time = self.to_ms.map_or("", |_| "Or choose a time that `cairn-admin backups` lists. ");
             bail!(
                 "no backup has the slots {missing}. Name further directories: what other nodes have rescued, or older backups. \
-                 {other_time}--allow-partial restores the rest without these slots. Nothing was changed"
+                 If an older backup in these directories has the slots, choose it with --backup. {other_time}--allow-partial restores the rest without these slots. Nothing was changed"
             );
         }
         Ok(())
