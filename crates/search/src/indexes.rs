@@ -186,7 +186,12 @@ impl Entry {
     fn new(index: Index, keyspace: &Keyspace, catalog: &Catalog, room_bytes: &mut usize) -> Arc<Self> {
         let mut entry = Self { index, build: Some(Build { next: ScanPosition::START, scanned_count: 0 }) };
         if keyspace.count_to_index() * catalog.names().len() <= FIRST_STEPS * STEP_KEYS {
-            (0..FIRST_STEPS).for_each(|_| entry.scan(keyspace, room_bytes));
+            for _ in 0..FIRST_STEPS {
+                // Without memory the index stays incomplete, so further steps would only hold up the shard.
+                if entry.index.waiting_key().is_none() {
+                    entry.scan(keyspace, room_bytes);
+                }
+            }
         }
         Arc::new(entry)
     }

@@ -403,7 +403,7 @@ fn of_replica(replica: &Arc<Replica>) -> Option<Problem> {
             true => ("maxmemory", "delete keys, raise maxmemory, or choose a maxmemory-policy that evicts"),
             false => (
                 "the memory limit of one of its nodes",
-                "delete keys, or give the nodes more memory; `CLIENT LIST` shows in tot-mem whether clients hold it",
+                "delete keys, drop a search index, or give the nodes more memory; `CLIENT LIST` shows in tot-mem whether clients hold it",
             ),
         };
         let full = problem("memory", format!("refuses writes: shard {shard} has reached {limit}"), advice);

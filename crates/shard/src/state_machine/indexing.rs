@@ -71,6 +71,8 @@ impl Indexer {
             self.paused_until = None;
             return false;
         };
+        // The jobs since the last step may have taken the memory.
+        self.room_bytes = self.room_bytes.min(shard.limits.headroom.index_room_bytes());
         if (self.steps_left == 0 || work.bytes() > self.room_bytes) && !self.find_memory(shard, work.bytes()) {
             return false;
         }
