@@ -64,7 +64,11 @@ fn migrate_slot(nodes: &Nodes, key: &str, target: usize) {
 
 /// Three voters without a cluster, each with a proxy port.
 fn trio() -> Trio {
-    let trio = Trio::start(&["--proxy-port", FREE_PORT, "--proxy-timeout", PATIENT_MS]);
+    trio_of(crate::harness::server::CAIRN)
+}
+
+fn trio_of(program: &'static str) -> Trio {
+    let trio = Trio::start_program(program, &["--proxy-port", FREE_PORT, "--proxy-timeout", PATIENT_MS]);
     wait_for("three voters", || trio.all_vote().then_some(()));
     trio
 }

@@ -32,9 +32,13 @@ pub(crate) const POWER_CUT: &str = "cairn-server that loses its power";
 pub(crate) const UNDER_ADDRESS_LIMIT: &str = "cairn-server under an address limit";
 /// The normal server under `ulimit -f` of 64 MiB.
 pub(crate) const UNDER_FILE_LIMIT: &str = "cairn-server under a limit on files";
+/// The normal server under `ulimit -d` of 16 GiB. Its allocator then has one arena, so a later cap spares freed memory.
+pub(crate) const UNDER_LARGE_RLIMIT: &str = "cairn-server under a large rlimit";
 /// The normal server under `ulimit -d` of 1 GiB. Its allocator then unmaps what it frees, so a later cap is exact.
 pub(crate) const UNDER_RLIMIT: &str = "cairn-server under an rlimit";
-/// The same with 256 MiB.
+/// The normal server under `ulimit -d` of 512 MiB.
+pub(crate) const UNDER_MEDIUM_RLIMIT: &str = "cairn-server under a medium rlimit";
+/// The normal server under `ulimit -d` of 256 MiB.
 pub(crate) const UNDER_SMALL_RLIMIT: &str = "cairn-server under a small rlimit";
 
 /// A process whose output goes to a file that is shown when the test fails.
@@ -293,7 +297,9 @@ pub(crate) fn command(program: &str, port: u16, directory: &Directory, arguments
     };
     let mut command = match program {
         CAIRN | POWER_CUT => Command::new(CAIRN),
+        UNDER_LARGE_RLIMIT => under("-d 16777216"),
         UNDER_RLIMIT => under("-d 1048576"),
+        UNDER_MEDIUM_RLIMIT => under("-d 524288"),
         UNDER_SMALL_RLIMIT => under("-d 262144"),
         UNDER_FILE_LIMIT => under("-f 131072"),
         UNDER_ADDRESS_LIMIT => under("-v 786432"),

@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use examples::{Example, Words, examples, words};
 
 use crate::harness::nodes::FREE_PORT;
-use crate::harness::server::answers;
+use crate::harness::server::{UNDER_MEDIUM_RLIMIT, answers};
 use crate::harness::trio::Trio;
 use crate::harness::{Client, Server, Value, wait_for, wire};
 
-/// Less than a node and the largest value need together.
+/// The limit of [`UNDER_MEDIUM_RLIMIT`]: less than a node and the largest value need together.
 const CAP_BYTES: u64 = 512 << 20;
 /// Larger values are removed after each row, so that the next row finds free memory.
 const KEPT_BYTES_MAX: i64 = 16 << 10;
@@ -129,8 +129,10 @@ fn await_equal_digests(trio: &mut Trio) {
 
 /// Unless `is_thorough`, the ways share the extremes of a call among them.
 fn send_extremes(is_thorough: bool, held: &str) {
-    let mut trio = Trio::start(&["--enable-debug-command", "yes", "--proxy-port", FREE_PORT, "--hold-formats", held]);
-    trio.nodes.iter_mut().for_each(|node| node.cap_memory(CAP_BYTES));
+    let mut trio = Trio::start_program(
+        UNDER_MEDIUM_RLIMIT,
+        &["--enable-debug-command", "yes", "--proxy-port", FREE_PORT, "--hold-formats", held],
+    );
     let leader = trio.leader();
     wait_for("a leader that knows its limit", || {
         trio.nodes[leader]
@@ -161,10 +163,7 @@ fn send_extremes(is_thorough: bool, held: &str) {
     assert!(sender.direct.run("SETBIT largest 4294967295 1").is_error("OOM"), "the leader knows its limit");
     await_equal_digests(&mut trio);
     trio.nodes.iter_mut().for_each(Server::kill);
-    for node in &mut trio.nodes {
-        node.relaunch();
-        node.cap_memory(CAP_BYTES);
-    }
+    trio.nodes.iter_mut().for_each(Server::relaunch);
     await_equal_digests(&mut trio);
     trio.write_somewhere(&[0, 1, 2], &[b"SET", b"after", b"restart"]);
 }

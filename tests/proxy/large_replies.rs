@@ -3,7 +3,8 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
-use super::{check, counter, proxied, roles, send, trio};
+use super::{check, counter, proxied, roles, send, trio_of};
+use crate::harness::server::UNDER_LARGE_RLIMIT;
 use crate::harness::{Client, Server, TIMEOUT, Value, wait_for, wire};
 
 const PAGE_BYTES: usize = 1 << 20;
@@ -24,7 +25,7 @@ fn set_output_limit(node: &Server, limit: &str) {
 
 #[test]
 fn the_client_is_closed_and_its_writes_happen_once() {
-    let mut trio = trio();
+    let mut trio = trio_of(UNDER_LARGE_RLIMIT);
     trio.nodes.iter_mut().for_each(|node| node.cap_memory(CAP_BYTES));
     let [master, entry, _] = roles(&trio).map(|at| &trio.nodes[at]);
     assert_eq!(master.client().call(&[b"SET", b"page", &vec![b'x'; PAGE_BYTES]]), Value::ok());

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::{block, check, counter, proxied, roles, trio};
+use super::{block, check, counter, proxied, roles, trio, trio_of};
+use crate::harness::server::UNDER_LARGE_RLIMIT;
 use crate::harness::trio::Trio;
 use crate::harness::{Client, Server, Value, wait_for, wait_within};
 
@@ -63,7 +64,7 @@ pub(super) fn a_reply_outlives_its_master(trio: &mut Trio, master: usize, entry:
 #[test]
 #[ignore = "slow"]
 fn a_reply_that_is_too_large_to_store_is_uncertain_only_if_it_is_lost() {
-    let mut trio = trio();
+    let mut trio = trio_of(UNDER_LARGE_RLIMIT);
     trio.nodes.iter_mut().for_each(|node| node.cap_memory(CAP_BYTES));
     let [master, entry, _] = roles(&trio);
     let (element, mut client) = (vec![b'x'; TOO_LARGE_BYTES], proxied(&trio.nodes[entry]));
@@ -81,7 +82,7 @@ fn a_reply_that_is_too_large_to_store_is_uncertain_only_if_it_is_lost() {
 #[test]
 #[ignore = "slow"]
 fn replies_that_are_too_large_together_are_uncertain_and_no_command_runs_twice() {
-    let mut trio = trio();
+    let mut trio = trio_of(UNDER_LARGE_RLIMIT);
     trio.nodes.iter_mut().for_each(|node| node.cap_memory(CAP_BYTES));
     let [master, entry, _] = roles(&trio);
     // Six replies have 72 MiB.

@@ -1,6 +1,7 @@
 //! A script runs once, on the leader, and the log gets its writes. So no script can harm a follower or a restart.
 
 use crate::harness::nodes::{FREE_PORT, Nodes};
+use crate::harness::server::UNDER_LARGE_RLIMIT;
 use crate::harness::trio::Trio;
 use crate::harness::{Client, Server, Value, wait_for, wire};
 
@@ -95,7 +96,7 @@ fn replicas_store_what_the_leader_has_computed_and_run_no_script() {
 
 #[test]
 fn a_script_that_outgrows_the_memory_is_undone() {
-    let mut server = Server::start(&[]);
+    let mut server = Server::start_program(UNDER_LARGE_RLIMIT, &[]);
     server.cap_memory(600 << 20);
     let mut client = server.client();
     // INFO makes the node read its limit at once.
@@ -107,7 +108,7 @@ fn a_script_that_outgrows_the_memory_is_undone() {
 
 #[test]
 fn values_that_a_script_replaces_count_as_its_memory() {
-    let mut server = Server::start(&[]);
+    let mut server = Server::start_program(UNDER_LARGE_RLIMIT, &[]);
     let mut client = server.client();
     eval(&mut client, "for i = 1, 30 do redis.call('setrange', i, 1e7, 'x') end");
     server.cap_memory(600 << 20);

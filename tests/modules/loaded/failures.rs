@@ -1,7 +1,7 @@
 //! A bug in a module costs one command, and all replicas agree on that.
 
 use super::{Built, ENABLED, refuses, run_all, tally};
-use crate::harness::server::answers;
+use crate::harness::server::{UNDER_LARGE_RLIMIT, answers};
 use crate::harness::trio::Trio;
 use crate::harness::{Server, Value, wait_for};
 
@@ -33,7 +33,7 @@ const BUGS: [(&str, &str); 18] = [
 #[ignore = "needs clang"]
 fn each_bug_is_undone_on_every_replica() {
     let module = Built::of("bugs");
-    let mut trio = Trio::start(&module.flags());
+    let mut trio = Trio::start_program(UNDER_LARGE_RLIMIT, &module.flags());
     trio.nodes.iter_mut().for_each(|node| node.cap_memory(CAP_BYTES));
     trio.write_somewhere(&[0, 1, 2], &[b"SET", b"first", b"write"]);
     let client = &mut trio.nodes[trio.leader()].client();
@@ -77,7 +77,7 @@ fn a_change_through_a_pointer_is_stored_or_fails() {
 #[ignore = "needs clang"]
 fn declarations_and_modules_are_limited() {
     let module = Built::of("bugs");
-    let mut server = Server::start(&module.flags());
+    let mut server = Server::start_program(UNDER_LARGE_RLIMIT, &module.flags());
     server.cap_memory(CAP_BYTES);
     let (client, load) = (&mut server.client(), format!("MODULE LOAD {}", module.path));
     refuses(client, &format!("{load} greedy commands"), "256 commands");
@@ -95,7 +95,7 @@ fn declarations_and_modules_are_limited() {
 #[ignore = "needs clang"]
 fn modules_and_functions_share_a_limit() {
     let module = Built::of("bugs");
-    let mut server = Server::start(&ENABLED);
+    let mut server = Server::start_program(UNDER_LARGE_RLIMIT, &ENABLED);
     // Compiling a library may take an eighth of the free memory.
     server.cap_memory(6 << 30);
     let (client, load) = (&mut server.client(), format!("MODULE LOAD {}", module.path));

@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::harness::nodes::Nodes;
-use crate::harness::server::{CAIRN, UNDER_RLIMIT};
+use crate::harness::server::{CAIRN, UNDER_LARGE_RLIMIT, UNDER_RLIMIT};
 use crate::harness::trio::Trio;
 use crate::harness::wire::encode;
 use crate::harness::{Client, Server, Value, wait_for};
@@ -34,7 +34,7 @@ fn fill(client: &mut Client, value: &[u8], cap_bytes: u64) {
 
 #[test]
 fn a_full_node_refuses_the_ttls_that_it_has_no_memory_for() {
-    let mut server = Server::start(&[]);
+    let mut server = Server::start_program(UNDER_LARGE_RLIMIT, &[]);
     let client = &mut server.client();
     let fields: Vec<String> = (0..1000).map(|field| field.to_string()).collect();
     let hashes = 0..900;
@@ -53,7 +53,7 @@ fn a_full_node_refuses_the_ttls_that_it_has_no_memory_for() {
 
 #[test]
 fn a_transaction_that_changes_the_encoding_of_many_sets_is_refused() {
-    let mut server = Server::start(&[]);
+    let mut server = Server::start_program(UNDER_LARGE_RLIMIT, &[]);
     let client = &mut server.client();
     let members: Vec<String> = (0..500).map(|member| member.to_string()).collect();
     assert_eq!(client.run(&format!("SADD s0 {}", members.join(" "))), Value::Integer(500));
@@ -92,7 +92,7 @@ fn subscribers_that_read_nothing_do_not_end_the_node() {
 
 #[test]
 fn a_command_whose_memory_depends_on_stored_values_is_refused_before_it_is_logged() {
-    let mut server = Server::start(&[]);
+    let mut server = Server::start_program(UNDER_LARGE_RLIMIT, &[]);
     let client = &mut server.client();
     let list = format!("RPUSH list {}", "a ".repeat(500));
     for line in [&list, "SETRANGE weight:a 1000000 x", "BF.RESERVE f 0.01 4000 EXPANSION 32768"] {
@@ -114,7 +114,7 @@ fn a_command_whose_memory_depends_on_stored_values_is_refused_before_it_is_logge
 
 #[test]
 fn a_read_of_small_values_does_not_outgrow_the_memory() {
-    let mut server = Server::start(&[]);
+    let mut server = Server::start_program(UNDER_LARGE_RLIMIT, &[]);
     let client = &mut server.client();
     let array = format!("JSON.SET j $ [{}0]", "0,".repeat(1000));
     for line in ["SETRANGE a 9000 x", "SETRANGE b 9000 y", &array] {
@@ -187,7 +187,7 @@ fn a_read_whose_work_outgrows_the_memory_is_refused() {
 
 #[test]
 fn a_source_that_the_compiler_has_no_memory_for_is_refused() {
-    let mut server = Server::start(&[]);
+    let mut server = Server::start_program(UNDER_LARGE_RLIMIT, &[]);
     let client = &mut server.client();
     cap_tightly(&mut server);
     wait_for("the limit", || (server.info("cairn_node_memory_limit_source") == "rlimit-data").then_some(()));
@@ -267,7 +267,7 @@ fn a_reply_that_the_change_feed_has_no_memory_for_is_refused() {
 
 #[test]
 fn the_voter_with_the_least_memory_limits_the_shard() {
-    let mut trio = Trio::start(&["--election-timeout-ms", "1500", "3000"]);
+    let mut trio = Trio::start_program(UNDER_LARGE_RLIMIT, &["--election-timeout-ms", "1500", "3000"]);
     let leader = trio.leader();
     let small = trio.others(leader)[0];
     let cap_bytes = cap_tightly(&mut trio.nodes[small]);
@@ -332,4 +332,16 @@ fn the_leaders_of_a_cluster_do_not_each_admit_the_whole_headroom() {
         assert!(reply.is_error("OOM"), "{reply:?}");
         assert_eq!(client.run(&format!("COPY {{{key}}} {{{key}}}1")), Value::Integer(1));
     }
+}
+
+#[test]
+fn freed_memory_counts_against_an_rlimit_that_comes_after_the_start() {
+    let mut server = Server::start(&[]);
+    let client = &mut server.client();
+    (0..15).for_each(|key| assert_eq!(client.call(&[b"SET", &[key], &vec![key; 20_000_000]]), Value::ok()));
+    assert_eq!(client.run("FLUSHALL SYNC"), Value::ok());
+    wait_for("freed memory", || (number(&server, "allocator_allocated") < 100 * MIB).then_some(()));
+    cap_tightly(&mut server);
+    wait_for("the limit", || (server.info("cairn_node_memory_limit_source") == "rlimit-data").then_some(()));
+    assert!(number(&server, "cairn_node_headroom_bytes") < 100 * MIB, "only large values could reuse that memory");
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::stated::{GIB, capped_cluster, cluster_of, send};
 use crate::cluster::proxy_only;
 use crate::harness::nodes::address;
-use crate::harness::server::{CAIRN, UNDER_RLIMIT, answers, free_port, info};
+use crate::harness::server::{CAIRN, UNDER_LARGE_RLIMIT, UNDER_RLIMIT, answers, free_port, info};
 use crate::harness::{Client, Directory, Server, Value, wait_for, wait_within, wire};
 
 /// Lua that defines `now()`, the time in seconds, and moves the script to the proxy: `a` and `b` are on two shards.
@@ -25,7 +25,7 @@ fn begin(port: u16, script: &str) -> Client {
 fn many_large_transactions_at_once_end_no_proxy() {
     const CLIENTS: usize = 60;
     let cluster = capped_cluster(8 * GIB);
-    let mut sidecar = proxy_only::start(&[cluster.list[0].port], &[]);
+    let mut sidecar = proxy_only::start_program(UNDER_LARGE_RLIMIT, &[cluster.list[0].port], &[]);
     let mut clients: Vec<Client> = (0..CLIENTS).map(|_| sidecar.client()).collect();
     let queued = wire::encode(&[b"SET", b"key", &[b'y'; 10_000]]).repeat(350);
     for client in &mut clients {
@@ -63,7 +63,7 @@ fn many_proxy_clients_that_read_no_replies_end_no_node() {
 fn clients_of_sidecars() {
     let port = free_port();
     let arguments = ["--maxclients", "5", "--initial-members", &address(port)].map(str::to_owned);
-    let mut member = Server::launch(CAIRN, port, Directory::new(), arguments.into());
+    let mut member = Server::launch(UNDER_LARGE_RLIMIT, port, Directory::new(), arguments.into());
     member.cap_memory(GIB);
     wait_for("a member", || answers(port).then_some(()));
     let mut own = member.client();

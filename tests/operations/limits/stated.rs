@@ -17,6 +17,7 @@ use std::fs;
 use std::time::Duration;
 
 use crate::harness::nodes::{FREE_PORT, Nodes};
+use crate::harness::server::UNDER_LARGE_RLIMIT;
 use crate::harness::{Client, Server, Value, wire};
 
 pub(super) const GIB: u64 = 1 << 30;
@@ -33,14 +34,14 @@ fn cap(server: &mut Server, cap_bytes: u64) {
 
 /// Starts a server with these arguments, and caps its memory.
 pub(super) fn capped(arguments: &[&str], cap_bytes: u64) -> Server {
-    let mut server = Server::start(arguments);
+    let mut server = Server::start_program(UNDER_LARGE_RLIMIT, arguments);
     cap(&mut server, cap_bytes);
     server
 }
 
 /// Starts three masters with proxy ports, and caps the memory of each.
 pub(super) fn capped_cluster(cap_bytes: u64) -> Nodes {
-    let mut cluster = cluster_of(crate::harness::server::CAIRN);
+    let mut cluster = cluster_of(UNDER_LARGE_RLIMIT);
     cluster.list.iter_mut().for_each(|node| cap(node, cap_bytes));
     cluster
 }

@@ -236,7 +236,7 @@ pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
         warning("replica-announce-ip", text, "correct it, unless that address is forwarded to the node")
     });
     let late = (node.process.memory.probe.has_late_rlimit)().then(|| {
-        let text = "a memory rlimit was set after the start, so the node may end before it answers -OOM".to_owned();
+        let text = "a memory rlimit was set after the start, so freed memory still counts against it".to_owned();
         warning("maxmemory", text, "restart the node under that limit")
     });
     let unnamed = sentinels::last_of_a_name(node).map(|sentinel| {

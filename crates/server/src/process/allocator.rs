@@ -76,21 +76,20 @@ fn rlimit_bytes() -> Option<u64> {
     [Resource::Data, Resource::As].into_iter().filter_map(|resource| getrlimit(resource).current).min()
 }
 
-fn has_late_rlimit() -> bool {
+/// Whether an rlimit has appeared after the start. The allocator then lacks [`RLIMIT_SETTINGS`], so an allocation may
+/// fail although another arena has free address space.
+pub(super) fn has_late_rlimit() -> bool {
     let settings = env::var(ALLOCATOR_VARIABLE).unwrap_or_default();
     rlimit_bytes().is_some() && !settings.contains(RLIMIT_SETTINGS) && !settings.contains(SMALL_RLIMIT_SETTINGS)
 }
 
-/// Logs once that an rlimit has appeared after the start. The allocator then lacks [`RLIMIT_SETTINGS`], so its address
-/// space may run out while much of it counts as free.
+/// Logs once what follows from [`has_late_rlimit`].
 pub(super) fn warn_of_late_rlimit() {
-    static CHECK: Once = Once::new();
-    CHECK.call_once(|| {
-        if has_late_rlimit() {
-            tracing::warn!(
-                "the memory rlimit was set after the start: restart the server under it, or it may end before it answers -OOM"
-            );
-        }
+    static WARNING: Once = Once::new();
+    WARNING.call_once(|| {
+        tracing::warn!(
+            "the memory rlimit was set after the start, so freed memory still counts against it: restart the server under it"
+        );
     });
 }
 

@@ -49,9 +49,15 @@ pub(crate) fn sample(data_bytes: u64) -> Option<MemorySample> {
     };
     let resident = against(source, limit_bytes, RESIDENT_MARGIN_SHARE, held_bytes.saturating_sub(heap.resident));
     let mapped = RLIMITS.into_iter().filter_map(|(resource, source, field)| {
-        let outside_bytes = field_bytes(&status, field).saturating_sub(heap.resident + heap.retained);
         let limit_bytes = getrlimit(resource).current?;
-        allocator::warn_of_late_rlimit();
+        let reusable_bytes = if allocator::has_late_rlimit() {
+            allocator::warn_of_late_rlimit();
+            0
+        } else {
+            heap.unused_bytes() + heap.retained
+        };
+        let outside_bytes =
+            field_bytes(&status, field).saturating_sub(heap.resident - heap.unused_bytes() + reusable_bytes);
         Some(against(source, limit_bytes, MAPPED_MARGIN_SHARE, outside_bytes))
     });
     mapped.chain([resident]).min_by_key(|sample| sample.free_bytes)
