@@ -2,14 +2,13 @@
 //! certificates. The status, the metrics and the readiness check share them.
 
 mod sentinels;
+mod warnings;
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use admin_api::{Problem, Warning, short_id};
-use config::Settings;
+use admin_api::{Problem, short_id};
 use control::{Rival, RivalRole};
 use platform::TLS_FILES_STATUS;
 use raft::{Clock as _, DiskFault, Group, Member, NodeId};
@@ -17,9 +16,8 @@ use shard::{Replica, ReplicaHost as _, RunningScripts};
 
 use crate::service::Service;
 pub(super) use sentinels::last_sentinels;
+pub(super) use warnings::warnings;
 
-/// A certificate with less time left causes a warning.
-const CERTIFICATE_WARNING_SECONDS: u64 = 7 * 24 * 3600;
 /// With less headroom a shard refuses ordinary writes.
 const HEADROOM_BYTES_MIN: u64 = 64 << 10;
 /// A node retries a failed accept(2) several times within this time.
@@ -191,82 +189,6 @@ pub(super) fn why_no_connections(node: &Service) -> Option<&'static str> {
     let failed_ms = node.clients.accept_failed_ms.load(Ordering::Relaxed);
     (node.clock.wall_ms().abs_diff(failed_ms) < ACCEPT_FAILURE_MS)
         .then_some("raise its limit of open files; see its log")
-}
-
-/// What an operator should look at, although it may be intended or harmless.
-pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
-    let warning = |directive: &str, text: String, advice: &str| Warning {
-        directive: directive.to_owned(),
-        text,
-        advice: advice.to_owned(),
-        nodes: Vec::new(),
-    };
-    let expiring = certificate_seconds(node).filter(|seconds| (1..CERTIFICATE_WARNING_SECONDS).contains(seconds));
-    let expiring = expiring.map(|_| {
-        warning(
-            "tls-cert-file",
-            "a certificate expires within a week".to_owned(),
-            "renew it; `INFO tls` shows which one",
-        )
-    });
-    let unverified = control::skipped_trial(&node.control).map(|why| {
-        let text = format!("the last check has not verified that raft/db opens, because {why}");
-        warning(admin_api::CHECK_DIRECTIVE, text, "restart only one such node at a time")
-    });
-    let lacks_checks = |replica: &Arc<Replica>| !replica.shard.formats.allows(shard::CHECK_FORMAT);
-    let holds = node.config.current().hold_formats != config::HoldFormats::No;
-    let unchecked = (holds && node.control.replicas().iter().any(lacks_checks)).then(|| {
-        let text = "no check compares the copies or reads the files".to_owned();
-        warning("hold-formats", text, "set hold-formats to no once the upgrade is final")
-    });
-    let unsaved = node.config.unsaved_secrets().into_iter().map(move |name| {
-        let text = format!("{name} was changed only at run time, so a restart may bring the old value back");
-        warning(name, text, "send CONFIG REWRITE, or change it where the node's configuration comes from")
-    });
-    let runaway = long_script(node, &node.scripts.running).map(|(client, kill)| {
-        let text = format!("a read-only script of client {client} keeps a processor busy");
-        warning("busy-reply-threshold", text, &format!("wait, or send `{kill}` there"))
-    });
-    let forwarded = foreign_announced_port(&node.config.current()).map(|directive| {
-        let text = format!("{directive} sends clients to a port on which the node does not listen");
-        warning(directive, text, "correct it, unless that port is forwarded to the node")
-    });
-    let unbound = announces_unbound_address(&node.config.current()).then(|| {
-        let text = "replica-announce-ip sends clients to an address on which the node does not listen".to_owned();
-        warning("replica-announce-ip", text, "correct it, unless that address is forwarded to the node")
-    });
-    let late = (node.process.memory.probe.has_late_rlimit)().then(|| {
-        let text = "a memory rlimit was set after the start, so freed memory still counts against it".to_owned();
-        warning("maxmemory", text, "restart the node under that limit")
-    });
-    let unnamed = sentinels::last_of_a_name(node).map(|sentinel| {
-        let text = format!("clients find no master under the name that only the dead Sentinel {sentinel} knew");
-        warning("sentinel monitor", text, "give the other Sentinels that master name, if clients use it")
-    });
-    let others = [runaway, forwarded, unbound, late, unnamed].into_iter().flatten();
-    [expiring, unverified, unchecked].into_iter().flatten().chain(unsaved).chain(others)
-}
-
-/// Whether a server announces an IP address that its `bind` rules out.
-fn announces_unbound_address(settings: &Settings) -> bool {
-    let ip = |host: &str| host.parse::<IpAddr>().ok().filter(|ip| !ip.is_unspecified());
-    let announced = settings.replication.announced_host().and_then(ip).filter(|_| !settings.cluster_enabled);
-    announced
-        .is_some_and(|announced| settings.bind.iter().all(|bound| ip(&bound.host).is_some_and(|ip| ip != announced)))
-}
-
-/// The directive that announces a port on which the node does not listen, at the node's own address.
-fn foreign_announced_port(settings: &Settings) -> Option<&'static str> {
-    let (directive, port, has_other_host) = match settings.cluster_enabled {
-        true => ("cluster-announce-port", settings.cluster_announce_port, !settings.cluster_announce_ip.is_empty()),
-        false => (
-            "replica-announce-port",
-            settings.replication.announce_port,
-            settings.replication.announced_host().is_some(),
-        ),
-    };
-    (!has_other_host && ![0, settings.port, settings.tls_port, settings.proxy_port].contains(&port))
-        .then_some(directive)
 }
 
 /// Whether a replica could not take over now, or would not after a restart.
