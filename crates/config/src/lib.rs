@@ -1,7 +1,8 @@
 //! The configuration: one table of directives, typed settings, and the handle that a running node shares.
 //!
 //! The rows of [`PARAMS`] parse and check all text (files, flags, CONFIG SET) once, where it enters. The rest of the
-//! server reads [`Settings`]. Only [`Disk`] and CONFIG REWRITE do I/O; [`load()`] gets its [`Files`] from the caller.
+//! server reads [`Settings`]. Only [`Disk`], CONFIG REWRITE and the records in `dir` do I/O; [`load()`] gets its
+//! [`Files`] from the caller.
 //!
 //! Each directive has one of three scopes ([`DirectiveScope`]). *Node* values belong to this process. *Shard* values
 //! are part of the shard's state, so CONFIG SET changes them with a log entry. [`Config`] holds a copy of the applied
@@ -17,13 +18,14 @@
 
 mod command_line;
 mod directives;
+mod edits;
 mod files;
 mod load;
 mod params;
 mod proxy_port;
 mod rewrite;
 mod settings;
-mod shard_record;
+mod shared_values;
 mod table;
 mod users;
 mod variables;
@@ -64,6 +66,7 @@ pub use settings::{
     BindAddress, ClientsMemory, ElectionTimeout, EndpointType, LogLevel, Member, OutputLimit, OutputLimits,
     PEER_PORT_OFFSET, Settings, Supervised,
 };
+pub use shared_values::SharedValue;
 pub use table::PARAMS;
 pub use warnings::{UNSUPPORTED, Unsupported, Warning};
 
@@ -76,7 +79,7 @@ pub use shard::{EvictionPolicy, Fsync, ShardSettings};
 /// If a file cannot be written.
 pub fn mark_restored(dir: &Path) -> std::io::Result<()> {
     users::record_restored_users(dir)?;
-    shard_record::clear_shard_record(dir)
+    edits::clear_record(dir)
 }
 
 /// The configuration of a running node. Cheap to clone; all clones show the same settings.
@@ -97,6 +100,7 @@ struct Shared {
     users: UserList,
     /// See [`Config::shard_edits`].
     shard_edits: Mutex<Vec<(&'static str, String)>>,
+    values: shared_values::SharedValues,
     /// On a proxy-only node: the values of a member, for CONFIG GET.
     member_settings: Mutex<Vec<(String, String)>>,
 }
@@ -170,6 +174,7 @@ impl Config {
                 guards,
                 users,
                 shard_edits: Mutex::default(),
+                values: shared_values::SharedValues::default(),
                 member_settings,
             }),
         }
@@ -234,7 +239,7 @@ impl Config {
         let file = self.file().ok_or(ConfigError::NoFile)?;
         let settings = Settings { users: Users::clone(&self.users()), ..Settings::clone(&self.current()) };
         rewrite::rewrite_file(file, &settings).map_err(|error| ConfigError::NotRewritten(error.to_string()))?;
-        self.record_rewritten_shard_settings(&settings.shard);
+        self.record_rewritten_settings(&settings);
         if settings.aclfile.is_empty() {
             self.record_file_users(&Users::new(settings.users.defined().map(|user| acl::User::clone(user))));
         }

@@ -12,6 +12,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(250);
 pub(crate) async fn share_edits(node: &Node, config: &Config) {
     if node.stands_alone() {
         // It applies its whole configuration, but may have peers at its next start.
+        config.save_shared_values(None);
         return config.record_shard_settings();
     }
     if config.shard_edits().is_empty() {

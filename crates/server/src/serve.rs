@@ -58,8 +58,12 @@ pub(crate) fn serve(loaded: Loaded, store_options: StoreOptions) -> anyhow::Resu
     let file = file.map(std::path::absolute).transpose().context("resolving the path of the configuration file")?;
     misplaced_data::refuse(&settings, file.as_deref())?;
     files::make_absolute(&mut settings)?;
-    notes.extend(file_limit::fit_clients(&mut settings)?);
-    let config = Config::new(settings, file, sets_durability);
+    let config = Config::new(settings.clone(), file, sets_durability);
+    if let Some(note) = file_limit::fit_clients(&mut settings)? {
+        // This is no edit of the configuration, so it must not reach other nodes.
+        config.adopt_changes(&[("maxclients", settings.maxclients.to_string().into_bytes())])?;
+        notes.push(note);
+    }
     let changes = restart::inherited_changes();
     if !changes.is_empty() {
         config.adopt_changes(&changes).context("the configuration does not fit what CONFIG SET had changed")?;
@@ -218,7 +222,7 @@ async fn start_node(
     let opened = platform::open(&settings.dir, store_options)?;
     let left_at = sole_voter::at_start(&settings, &opened).await?;
     saved_users::load(config, &opened).await;
-    config.find_shard_edits();
+    config.find_edits(raft::Clock::wall_ms(&crate::process::clock::SystemClock));
     let discarded_ms = discarded_data::read(&settings.dir)?;
     let (node, store) = platform::start(config, member_index, None, opened, tls, audit.trail())?;
     // Hold back clients until it is known whether there are RDB or AOF files to load.

@@ -22,7 +22,7 @@ const SIGNATURES: [(&str, &str); 10] = [
 ];
 
 /// What a server writes or removes in a data directory, apart from the segments of the journal and sled's summaries.
-const NAMES: [&str; 23] = [
+const NAMES: [&str; 24] = [
     "node",
     "node.tmp",
     "marks",
@@ -38,6 +38,7 @@ const NAMES: [&str; 23] = [
     "saved-users",
     "configured-users",
     "configured-settings",
+    "shared-settings",
     "left-shard",
     "discarded-at",
     "raft/conf",

@@ -22,7 +22,8 @@
 //!   applying             the item in which the process has died            the crate `server`
 //!   saved-users          the ACL users that apply until the log is open    the crate `server`
 //!   configured-users     the ACL users that the configuration last had     the crate `config`
-//!   configured-settings  the same for the directives of a shard            the crate `config`
+//!   configured-settings  the same for directives                           the crate `config`
+//!   shared-settings      the directives that were set for all nodes        the crate `config`
 //! ```
 //! A first start refuses a directory in which another program's file has one of these names (foreign.rs).
 //!

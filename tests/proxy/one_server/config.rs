@@ -2,7 +2,7 @@
 
 use super::cluster;
 use crate::harness::nodes::address;
-use crate::harness::server::{CAIRN, answers, free_port};
+use crate::harness::server::{CAIRN, FILE, answers, free_port};
 use crate::harness::{Directory, Server, wait_for};
 use crate::proxy::{check, proxied, roles, trio};
 
@@ -79,4 +79,26 @@ fn a_server_that_was_down_catches_up() {
     let refusal = client.run("CONFIG SET timeout 800");
     assert!(refusal.is_error("ERR") && refusal.text().contains("no majority"), "{refusal:?}");
     check(client, &["CONFIG GET timeout => [timeout 0]", "CONFIG SET proxy-timeout 100 => OK"]);
+}
+
+#[test]
+fn a_value_outlasts_all_members_until_an_edit_replaces_it() {
+    let mut nodes = cluster();
+    let steps = ["CONFIG SET timeout 700 => OK", "CONFIG REWRITE => OK", "CONFIG SET timeout 800 => OK"];
+    check(&mut proxied(&nodes.list[0]), &steps);
+    nodes.list.iter_mut().for_each(Server::kill);
+    nodes.list.iter_mut().for_each(Server::relaunch);
+    nodes.await_answers();
+    assert_everywhere(&Vec::from_iter(&nodes.list), &[("timeout", "800")]);
+    nodes.await_whole();
+
+    // The edited node has saved one of the two values, and misses the other.
+    nodes.list[2].kill();
+    check(&mut proxied(&nodes.list[0]), &["CONFIG SET slowlog-max-len 5 => OK"]);
+    let file = nodes.list[2].directory().join(FILE);
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + "timeout 900\nslowlog-max-len 900\n").unwrap();
+    nodes.list[2].restart();
+    for name in ["timeout", "slowlog-max-len"] {
+        wait_for("the edit", || nodes.list.iter().all(|node| value(node, name) == "900").then_some(()));
+    }
 }

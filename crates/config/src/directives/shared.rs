@@ -1,7 +1,7 @@
 //! Which directives a CONFIG SET on the proxy port changes on all nodes. These are the **shared** directives. The
 //! others identify one node, hold a secret, or decide how the node's proxy behaves during an outage.
 
-use crate::params::{Mutable, Param};
+use crate::params::{DirectiveScope, Mutable, Param, params};
 
 /// The directives that stay local, besides secrets and those that name a file.
 const LOCAL_NAMES: &[&str] = &[
@@ -25,4 +25,9 @@ pub(crate) fn is_shared(param: &Param) -> bool {
         && !param.secret
         && !LOCAL_NAMES.contains(&param.name)
         && !LOCAL_PREFIXES.iter().any(|prefix| param.name.starts_with(prefix))
+}
+
+/// The shared directives that no shard stores.
+pub(crate) fn of_all_nodes() -> impl Iterator<Item = &'static Param> {
+    params().filter(|param| is_shared(param) && param.scope == DirectiveScope::Node)
 }

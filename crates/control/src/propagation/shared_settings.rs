@@ -8,17 +8,16 @@
 //! 3. Every member applies the command. It proposes settings of the shard to the shards that it leads, and waits until
 //!    its replicas and the proxy-only nodes that poll it have the values.
 //!
-//! A member that is down does not fail CONFIG SET. Every node keeps the values with their versions in memory
-//! (`state.rs`), and members keep sending them to each other. So a node that returns, restarts or joins gets them, and
-//! all nodes end up with the value that has the highest version. The values are gone once all members are down at the
-//! same time, as on a single server that restarts.
+//! A member that is down does not fail CONFIG SET. Every member saves the values with their versions
+//! (`config/shared_values.rs`), and keeps sending them to the others. So a node that returns or joins gets them, and all
+//! nodes end up with the value that has the highest version.
 //!
 //! | module | what it does |
 //! | --- | --- |
 //! | `messages` | encodes the requests and their answers |
 //! | `coordinator` | takes the steps above |
 //! | `member` | checks and applies a command on one node, and keeps sending the values |
-//! | `state` | holds the values, and the applied settings of each replica |
+//! | `state` | connects these to the rest of the node |
 
 pub(crate) mod coordinator;
 pub(crate) mod member;

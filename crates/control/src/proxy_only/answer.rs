@@ -173,7 +173,7 @@ fn local_access(node: &ControlPlane, cluster: GroupId) -> Access {
         users: config::Users::clone(&node.config.users()),
         database_count: u16::try_from(settings.databases).expect("there are 16 databases"),
         member_settings: node.config.member_settings(),
-        shared_values: node.propagation.shared_settings.values(cluster),
+        shared_values: node.config.shared_values(cluster.0),
     }
 }
 

@@ -124,7 +124,7 @@ impl Follower {
             self.upstream.set_clock_ahead(self.node.clock_ahead_ms().unwrap_or(0));
             if has_news {
                 self.logged.borrow_mut().remove(&to.address);
-                self.node.propagation.shared_settings.adopt(&self.node.config, report.cluster, &access.shared_values);
+                self.node.config.adopt_shared_values(report.cluster.0, &access.shared_values);
                 self.update(poller, Some(Source { node: report.node, table, access }));
             }
             let Some(known) = self.upstream.table() else { continue };

@@ -23,12 +23,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use config::Users;
+use config::{SharedValue, Users};
 use raft::{GroupId, NodeId};
 use shard::ModuleTable;
 
 use crate::peer::messages::{Reader, Writer};
-use crate::propagation::shared_settings::messages::{SharedValue, read_values, write_values};
+use crate::propagation::shared_settings::messages::{read_values, write_values};
 use crate::proxy_only::table::RouteTable;
 use crate::pubsub::broadcast::FOR_FRONTEND;
 use crate::pubsub::packed::PackedMessages;

@@ -145,7 +145,7 @@ async fn set(node: &Service, request: SetRequest) -> CallResult<()> {
         return Ok(());
     }
     control::set_by_leader(&node.control, &node.control.home(), plan.named_of_shard()).await.map_err(error_line)?;
-    control::replace_shared_settings(&node.control, &plan);
     node.change_settings(&plan);
+    control::replace_shared_settings(&node.control, &plan).await;
     if request.save { node.config.rewrite_file().map_err(|why| ErrorLine::new(why.to_string())) } else { Ok(()) }
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use config::SharedValue;
 use raft::{Class, GroupId, PeerAddress, Transport, TransportError};
 use tokio::time::{Instant, sleep};
 
 use super::member::{self, APPLIED_WITHIN};
-use super::messages::{self, Call, ConfigCommand, Done, SharedValue, Step};
+use super::messages::{self, Call, ConfigCommand, Done, Step};
 use crate::control_plane::ControlPlane;
 use crate::not_done::NotDone;
 use crate::peer::messages::{Answer, Request};
@@ -24,8 +25,6 @@ const STEP_WITHIN: Duration = Duration::from_secs(4);
 const COORDINATED_WITHIN: Duration = Duration::from_secs(25);
 /// The pause before a step is repeated.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
-/// The lowest bits of a version come from the coordinator's id, so that two coordinators choose different versions.
-const NODE_BITS: u32 = 16;
 
 const UNCHANGED: &str = "Nothing has changed";
 const IN_PART: &str = "Other nodes may have applied the command: repeat it";
@@ -91,9 +90,9 @@ async fn coordinate(node: &ControlPlane, mut call: Call) -> Result<(), NotDone> 
     call.step = Step::Check;
     let known = complete(node, &call).await.map_err(|why| format!("{why}. {UNCHANGED}"))?;
     // The time orders this change after those that only unreachable members know.
-    let counter = node.time_ms().max((known >> NODE_BITS) + 1);
+    let counter = node.time_ms().max((known >> SharedValue::NODE_BITS) + 1);
     let [high, low, ..] = node.id().0;
-    let version = counter << NODE_BITS | u64::from(u16::from_be_bytes([high, low]));
+    let version = counter << SharedValue::NODE_BITS | u64::from(u16::from_be_bytes([high, low]));
     call.values.iter_mut().for_each(|shared| shared.version = version);
     call.step = Step::Apply;
     complete(node, &call).await.map(drop).map_err(|why| format!("{why}. {IN_PART}").into())

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::{ConfigError, Plan, ShardSettings};
+use config::{ConfigError, Plan, ShardSettings, SharedValue};
 use raft::{Clock, GroupId, PeerAddress};
 use shard::Replica;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::messages::{self, Call, ConfigCommand, Done, SharedValue, Step};
+use super::messages::{self, Call, ConfigCommand, Done, Step};
 use crate::control_plane::ControlPlane;
 use crate::not_done::NotDone;
 use crate::peer::addresses::PeerTransport;
@@ -28,17 +28,28 @@ pub fn on_reset_stats(node: &ControlPlane, reset: impl Fn() + Send + Sync + 'sta
     assert!(node.propagation.shared_settings.reset_stats.set(Box::new(reset)).is_ok(), "a node has one frontend");
 }
 
-/// Records values that an operator sets on every node in another way. Without this, a node that restarts would get
-/// the earlier values of the proxy port.
-pub fn replace_shared_settings(node: &ControlPlane, plan: &Plan) {
-    node.propagation.shared_settings.replace(plan.values());
+/// Calls [`config::Config::replace_shared_values`], and saves the result.
+pub async fn replace_shared_settings(node: &ControlPlane, plan: &Plan) {
+    node.config.replace_shared_values(plan);
+    maybe_save(node).await;
+}
+
+/// Saves the shared values if they have changed. A single server saves none: it starts with its file, as Redis does.
+async fn maybe_save(node: &ControlPlane) {
+    let Ok(cluster) = check_cluster(node, None) else { return };
+    let cluster = (!node.stands_alone()).then_some(cluster.0);
+    if node.config.has_unsaved_shared_values(cluster) {
+        let config = node.config.clone();
+        // `keep_sending` tries again if the thread is busy.
+        drop(in_background(node, move || config.save_shared_values(cluster)).await);
+    }
 }
 
 /// The shard settings of the configuration file, with the values that proxy clients have set since.
 pub(crate) fn configured_shard_settings(node: &ControlPlane) -> Vec<(&'static str, String)> {
     let mut settings = node.resources.configured_settings.clone();
     let cluster = check_cluster(node, None).ok();
-    for shared in cluster.iter().flat_map(|cluster| node.propagation.shared_settings.values(*cluster)) {
+    for shared in cluster.iter().flat_map(|cluster| node.config.shared_values(cluster.0)) {
         let _ = settings.take_pairs([(shared.name.as_str(), shared.value.as_str())]);
     }
     settings.to_pairs()
@@ -81,8 +92,7 @@ pub(super) async fn answer(node: &ControlPlane, call: &Call) -> Answer {
         (_, ConfigCommand::Rewrite) if node.config.file().is_none() => Err(refused(&ConfigError::NoFile)),
         _ => plan(node, &call.values).map(|_| led(node).iter().filter_map(|replica| group_of(replica)).collect()),
     };
-    let version = node.propagation.shared_settings.values(call.cluster).iter().map(|shared| shared.version).max();
-    messages::answer(&shards.map(|shards| Done { version: version.unwrap_or(0), shards }))
+    messages::answer(&shards.map(|shards| Done { version: node.config.newest_shared_version(), shards }))
 }
 
 /// Checks values on this node.
@@ -98,14 +108,16 @@ pub(super) fn refused(why: &ConfigError) -> NotDone {
 
 /// Sends the shared values to one member after the other, for as long as the node runs.
 pub(crate) async fn keep_sending(node: Arc<ControlPlane>, transport: PeerTransport) {
-    let shared_settings = &node.propagation.shared_settings;
-    shared_settings.adopted.notified().await;
+    if node.config.newest_shared_version() == 0 {
+        node.propagation.shared_settings.adopted.notified().await;
+    }
     // Each member begins with its successor, so the members send to different nodes.
     let mut last = node.id();
     loop {
         sleep(SEND_EVERY).await;
+        maybe_save(&node).await;
         let (Ok(cluster), others) = (check_cluster(&node, None), other_serving_members(&node)) else { continue };
-        let values = shared_settings.values(cluster);
+        let values = node.config.shared_values(cluster.0);
         let next = others.iter().find(|other| other.node > last).or_else(|| others.first());
         if let Some(to) = next.filter(|_| !values.is_empty()) {
             let call = Call { cluster, step: Step::CatchUp, command: ConfigCommand::Set, values };
@@ -116,8 +128,9 @@ pub(crate) async fn keep_sending(node: Arc<ControlPlane>, transport: PeerTranspo
 }
 
 fn adopt(node: &ControlPlane, call: &Call) -> Vec<SharedValue> {
-    let adopted = node.propagation.shared_settings.adopt(&node.config, call.cluster, &call.values);
+    let adopted = node.config.adopt_shared_values(call.cluster.0, &call.values);
     if !adopted.is_empty() {
+        node.propagation.shared_settings.adopted.notify_one();
         // `notify-keyspace-events` may have changed.
         node.replicas().iter().for_each(|replica| replica.shard.renew_interest());
     }
@@ -142,7 +155,7 @@ async fn set(node: &ControlPlane, call: &Call) -> Result<Vec<GroupId>, NotDone> 
     adopt(node, call);
     // Use the newest values, because a later CONFIG SET may have overtaken this one.
     let newest = || {
-        let mut values = node.propagation.shared_settings.values(call.cluster);
+        let mut values = node.config.shared_values(call.cluster.0);
         values.retain(|shared| call.values.iter().any(|named| named.name == shared.name));
         of_shard(&values)
     };
@@ -159,6 +172,8 @@ async fn set(node: &ControlPlane, call: &Call) -> Result<Vec<GroupId>, NotDone> 
             shards.extend((leads && has_settings(&replica)).then(|| group.id()));
         }
     }
+    // A disk that hangs must not block CONFIG SET. The other members save the values too.
+    drop(timeout_at(until, maybe_save(node)).await);
     let access = stamp(node).access;
     match wait_until(Instant::now() + APPLIED_WITHIN, || node.network.downstream.have_all_seen(access)).await {
         true => Ok(shards),
@@ -166,17 +181,21 @@ async fn set(node: &ControlPlane, call: &Call) -> Result<Vec<GroupId>, NotDone> 
     }
 }
 
-/// Runs CONFIG REWRITE on a background thread, because it syncs a file.
 async fn rewrite(node: &ControlPlane) -> Result<(), NotDone> {
-    let (config, (sender, rewritten)) = (node.config.clone(), oneshot::channel());
-    let rewriting = async move { drop(sender.send(config.rewrite_file())) };
-    let failed = |why: String| refused(&ConfigError::NotRewritten(why));
-    node.resources
-        .workers
-        .reclaim
-        .submit(Box::new(move || Box::pin(rewriting)))
-        .map_err(|why| failed(why.to_string()))?;
-    rewritten.await.map_err(|why| failed(why.to_string()))?.map_err(|why| refused(&why))
+    let config = node.config.clone();
+    let rewritten = in_background(node, move || config.rewrite_file()).await;
+    rewritten.unwrap_or_else(|why| Err(ConfigError::NotRewritten(why))).map_err(|why| refused(&why))
+}
+
+/// Runs work that syncs a file on a background thread.
+async fn in_background<T: Send + 'static>(
+    node: &ControlPlane,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, String> {
+    let (sender, done) = oneshot::channel();
+    let working = async move { drop(sender.send(work())) };
+    node.resources.workers.reclaim.submit(Box::new(move || Box::pin(working))).map_err(|why| why.to_string())?;
+    done.await.map_err(|why| why.to_string())
 }
 
 /// Proposes settings to the shards that this node leads, unless they have them.

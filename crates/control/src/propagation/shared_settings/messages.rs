@@ -8,6 +8,7 @@
 //! ```
 
 use bytes::Bytes;
+use config::SharedValue;
 use raft::GroupId;
 
 use crate::not_done::NotDone;
@@ -37,15 +38,6 @@ pub(super) enum Step {
     Apply,
     /// Take over the values that are newer than yours.
     CatchUp,
-}
-
-/// The value of a shared directive.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SharedValue {
-    pub(crate) name: String,
-    pub(crate) value: String,
-    /// The value with the highest version wins. 0 until the coordinator has chosen the version.
-    pub(crate) version: u64,
 }
 
 /// A request to a member of this cluster.

@@ -1,0 +1,98 @@
+//! Finds the directives that an operator has changed in a node's configuration since its last start. Only these
+//! replace the values that its shard or all nodes have stored, so a restart does not undo a `CONFIG SET`.
+//!
+//! The file [`RECORD`] in `dir` has the line [`HEAD`], and then lines of a name and a value: those of the last start,
+//! followed by those of the last `CONFIG REWRITE`. Both count as unchanged, because a flag may override the file. A node
+//! without the record, such as a new or upgraded one, has no edits.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use shard::ShardSettings;
+
+use crate::directives::shared::of_all_nodes;
+use crate::rewrite::replace_or_remove;
+use crate::{Config, Settings};
+
+const RECORD: &str = "configured-settings";
+const HEAD: &str = "# Cairn configured settings 1\n";
+
+/// A directive and its value.
+type Pair = (&'static str, String);
+
+/// Makes the next start in `dir` apply all directives of its configuration.
+pub(crate) fn clear_record(dir: &Path) -> io::Result<()> {
+    replace_or_remove(&dir.join(RECORD), HEAD.as_bytes())
+}
+
+fn shared_pairs(settings: &Settings) -> impl Iterator<Item = Pair> {
+    of_all_nodes().map(|param| (param.name, param.text(settings)))
+}
+
+fn lines_of(settings: &Settings) -> Vec<String> {
+    settings.shard.to_pairs().into_iter().chain(shared_pairs(settings)).map(|pair| line_of(&pair)).collect()
+}
+
+fn line_of((name, value): &Pair) -> String {
+    format!("{name} {}\n", value.escape_default())
+}
+
+impl Config {
+    /// The shard's directives, as this start has read them from the configuration.
+    pub fn configured_for_shard(&self) -> &ShardSettings {
+        &self.shared.initial.shard
+    }
+
+    /// The edits that the shard does not have yet.
+    pub fn shard_edits(&self) -> Vec<Pair> {
+        self.shared.shard_edits.lock().clone()
+    }
+
+    /// Compares the configuration with the record, and loads the shared values. Call it before the node has clients.
+    pub fn find_edits(&self, now_ms: u64) {
+        let Some(recorded) = self.read_settings_record() else { return self.load_shared_values(Vec::new(), now_ms) };
+        // A directive that is new in this release is no edit.
+        let is_known = |name: &str| recorded.iter().any(|line| line.split(' ').next() == Some(name));
+        let is_edit = |pair: &Pair| is_known(pair.0) && !recorded.contains(&line_of(pair));
+        self.load_shared_values(shared_pairs(&self.shared.initial).filter(is_edit).collect(), now_ms);
+        // Leaving out `appendfsync` changes nothing.
+        let is_meant = |pair: &Pair| pair.0 != "appendfsync" || self.sets_durability();
+        *self.shared.shard_edits.lock() = self
+            .configured_for_shard()
+            .to_pairs()
+            .into_iter()
+            .filter(|pair| is_meant(pair) && !recorded.contains(&line_of(pair)))
+            .collect();
+    }
+
+    /// Records the settings of this start. Call it once the shard has the edits.
+    pub fn record_shard_settings(&self) {
+        self.write_settings_record(&lines_of(&self.shared.initial));
+        self.shared.shard_edits.lock().clear();
+    }
+
+    /// Records the settings that CONFIG REWRITE has written, if the node keeps a record.
+    pub(crate) fn record_rewritten_settings(&self, written: &Settings) {
+        let Some(mut lines) = self.read_settings_record() else { return };
+        let written = lines_of(written);
+        lines.truncate(written.len());
+        self.write_settings_record(&[lines, written].concat());
+    }
+
+    fn settings_record_path(&self) -> PathBuf {
+        Path::new(&self.current().dir).join(RECORD)
+    }
+
+    fn read_settings_record(&self) -> Option<Vec<String>> {
+        let text = fs::read_to_string(self.settings_record_path()).ok()?;
+        Some(text.strip_prefix(HEAD)?.split_inclusive('\n').map(str::to_owned).collect())
+    }
+
+    fn write_settings_record(&self, lines: &[String]) {
+        let path = self.settings_record_path();
+        if let Err(why) = replace_or_remove(&path, [HEAD, &lines.concat()].concat().as_bytes()) {
+            tracing::warn!("{} is outdated, so the next start may undo a CONFIG SET: {why}", path.display());
+        }
+    }
+}
