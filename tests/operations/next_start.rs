@@ -67,3 +67,43 @@ fn an_announced_address_without_a_listener_gets_a_warning() {
     assert!(!server.client().run("CONFIG SET replica-announce-ip 127.0.0.9").is_error(""));
     admin.await_status(0, "an address on which the node does not listen");
 }
+
+#[test]
+fn an_edit_is_named_before_the_restart_and_is_a_problem_if_it_would_stop_writes() {
+    let (mut server, admin) = alone("");
+    let file = server.directory().join(FILE);
+    fs::write(&file, "logfile cairn.log\n").unwrap();
+    server.kill();
+    server.restart();
+    admin.await_status(0, "OK");
+    let mut client = server.client();
+    assert_eq!(client.call(&[b"SET", b"key", &[1; 9000]]), Value::ok());
+    for (line, code, text) in [
+        ("maxmemory 5000", 5, "set maxmemory below the size"),
+        ("user default on nopass ~* +@all -@write", 5, "leave no user that may write"),
+        ("min-replicas-to-write 1", 5, "above the number of replicas"),
+        ("maxmemory 1gb", 0, "the next start changes maxmemory"),
+        ("databases 2", 0, "the next start changes databases"),
+        ("requirepass secret", 0, "the next start changes requirepass"),
+        ("user ann on", 0, "the next start changes users"),
+    ] {
+        fs::write(&file, format!("logfile cairn.log\n{line}\n")).unwrap();
+        admin.says("status", code, text);
+    }
+    for line in
+        ["CONFIG SET maxmemory 5000", "ACL SETUSER bob", "CONFIG REWRITE", "CONFIG SET maxmemory 0", "ACL DELUSER bob"]
+    {
+        assert!(!client.run(line).is_error(""));
+    }
+    admin.await_status(0, "OK");
+    assert!(!admin.run("status").1.contains("were edited"));
+}
+
+#[test]
+fn it_is_an_outage_if_no_user_may_write() {
+    let (server, admin) = alone("");
+    for (rules, code) in [("default -@write", 6), ("ann off +set ~a", 6), ("ann on", 0), ("ann resetkeys %R~*", 6)] {
+        assert_eq!(server.client().run(&format!("ACL SETUSER {rules}")), Value::ok());
+        admin.says("status", code, if code == 0 { "OK" } else { "has no user that may write" });
+    }
+}

@@ -69,6 +69,16 @@ impl CommandRules {
         self.first_arguments.iter().any(|(number, first)| *number == row.number && first.eq_ignore_ascii_case(given))
     }
 
+    /// Whether some write may be allowed. A rule for a command that is not built in counts as one.
+    pub(crate) fn allow_writes(&self) -> bool {
+        let mut writes = commands::rows()
+            .filter(|spec| spec.has_keys() && spec.categories().contains(&"@write"))
+            .map(|spec| catalog().row(spec).number);
+        let is_of_module = |name: &[u8]| !name.starts_with(b"@") && commands::may_be_of_loaded_module(name);
+        writes.any(|write| self.allowed.contains(write) || self.first_arguments.iter().any(|(row, _)| *row == write))
+            || self.rules.iter().any(|rule| rule.allows && is_of_module(&rule.name))
+    }
+
     /// Whether every command is allowed, also of modules that are loaded later.
     pub(crate) fn allow_all(&self) -> bool {
         self.begins_with_all && self.rules.iter().all(|rule| rule.allows)

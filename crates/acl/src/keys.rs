@@ -114,6 +114,12 @@ impl Keys {
         patterns.iter().any(|known| known.access.contains(access) && known.pattern.text() == b"*")
     }
 
+    /// Whether some key may be written.
+    pub(crate) fn allows_writes(&self) -> bool {
+        let Self::Matching(patterns) = self else { return true };
+        patterns.iter().any(|known| known.access.contains(Access::WRITE))
+    }
+
     /// The patterns of the keys that may be read.
     pub(crate) fn readable(&self) -> Vec<&[u8]> {
         let Self::Matching(patterns) = self else { return vec![b"*"] };

@@ -104,6 +104,11 @@ impl Selector {
         }
     }
 
+    /// Whether the selector allows some write to some key.
+    pub(crate) fn may_write(&self) -> bool {
+        self.keys.allows_writes() && self.commands.allow_writes()
+    }
+
     /// Whether the selector allows reading every key.
     pub(crate) fn may_read_all(&self) -> bool {
         self.keys.allows_all(Access::READ)

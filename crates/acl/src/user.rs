@@ -246,6 +246,10 @@ impl User {
         specs.any(|spec| self.check(spec, arguments, 0).is_ok())
     }
 
+    pub(crate) fn may_write(&self) -> bool {
+        self.is_on() && self.selectors.iter().any(Selector::may_write)
+    }
+
     /// Whether one of the user's rules, in any selector, satisfies `is_wanted`.
     pub fn has_rule(&self, is_wanted: impl Fn(&[u8]) -> bool) -> bool {
         self.line().split(|byte| b" ()".contains(byte)).any(is_wanted)

@@ -118,6 +118,11 @@ impl Users {
         self.default_user().needs_no_password() && self.default_user().is_on()
     }
 
+    /// Whether an enabled user may write some key.
+    pub fn has_writer(&self) -> bool {
+        self.iter().any(|user| user.may_write())
+    }
+
     /// Authenticates a user. Returns `None` if the name or the password is wrong, or if the user is off.
     pub fn log_in(&self, name: &[u8], password: &[u8]) -> Option<&Arc<User>> {
         let user = self.find(name);

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use shard::ShardSettings;
 
 use crate::directives::shared::of_all_nodes;
+use crate::params::{DirectiveScope, Param, params};
 use crate::rewrite::replace_or_remove;
 use crate::{Config, Settings};
 
@@ -64,6 +65,19 @@ impl Config {
             .into_iter()
             .filter(|pair| is_meant(pair) && !recorded.contains(&line_of(pair)))
             .collect();
+    }
+
+    /// The directives whose values a start with `next` would change, because they were edited since this start.
+    pub fn pending_edits(&self, next: &Settings) -> Vec<&'static str> {
+        let current = self.current();
+        let recorded = self.read_settings_record().unwrap_or_default();
+        let is_edited = |param: &&Param| {
+            param.scope != DirectiveScope::Cluster
+                && [&current, &self.shared.initial].iter().all(|known| param.value(known) != param.value(next))
+                && !recorded.contains(&line_of(&(param.name, param.text(next))))
+        };
+        let renames = (next.renames.to_bytes() != current.renames.to_bytes()).then_some("rename-command");
+        params().filter(is_edited).map(|param| param.name).chain(renames).collect()
     }
 
     /// Records the settings of this start. Call it once the shard has the edits.

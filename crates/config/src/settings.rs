@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
-use std::path::Path;
 
 use acl::{PubSubDefault, Users};
 use keyspace::EventClasses;
@@ -428,14 +427,6 @@ impl Settings {
     /// Whether this node has peers.
     pub fn has_peers(&self) -> bool {
         !self.initial_members.is_empty() || self.cluster_enabled
-    }
-
-    /// A directive for a file that a start creates, if the directory of that file is missing.
-    pub fn missing_directory(&self) -> Option<&'static str> {
-        let files =
-            [("logfile", &self.logfile), ("unixsocket", &self.unixsocket), ("audit-log-file", &self.audit.file)];
-        let is_missing = |directory: &Path| !directory.as_os_str().is_empty() && !directory.is_dir();
-        files.into_iter().find(|(_, file)| Path::new(file).parent().is_some_and(is_missing)).map(|(name, _)| name)
     }
 
     /// The port by which clients know this node: `port`, or `tls-port` if `port` is 0.

@@ -68,7 +68,7 @@ pub struct System {
     /// The TLS certificates of the process, for INFO.
     pub certificates: Certificates,
     /// Reads the configuration as the next start would. The error says why that start would not serve the data.
-    pub check_configuration: fn(&Config) -> io::Result<()>,
+    pub check_configuration: fn(&Config) -> io::Result<config::Settings>,
 }
 
 /// The client-side state of a node that is starting. The node's replicas get handles to parts of it.

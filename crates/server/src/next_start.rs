@@ -4,21 +4,27 @@ use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 use std::{fs, io};
 
-use anyhow::{anyhow, bail, ensure};
+use anyhow::{anyhow, ensure};
 use node::config::{Config, Disk, Invocation, Settings, load_with};
 use rustix::fs::{Access, access};
 
 use crate::net::listen;
-use crate::process::{environment, restart};
+use crate::process::{environment, files, restart};
 use crate::{initial_members, tls};
 
-/// Fails if the next start would fail, or would not take the place of this process. The error quotes no secret.
-pub(crate) fn check(config: &Config) -> io::Result<()> {
-    let checked = read(config).and_then(|next| match next {
-        Some(next) => compare(config, &next).and_then(|()| check_outputs(&next)),
-        None => check_outputs(&config.current()),
-    });
-    checked.map_err(|why| io::Error::other(format!("{why:#}")))
+/// Returns the settings of the next start. Fails if that start would fail, or would not take the place of this process.
+/// The error quotes no secret.
+pub(crate) fn check(config: &Config) -> io::Result<Settings> {
+    let checked = || {
+        let mut next = match read(config)? {
+            Some(next) => compare(config, &next).map(|()| next)?,
+            None => Settings::clone(&config.current()),
+        };
+        check_outputs(&next)?;
+        files::make_absolute(&mut next)?;
+        anyhow::Ok(next)
+    };
+    checked().map_err(|why| io::Error::other(format!("{why:#}")))
 }
 
 /// The settings of the next start; `None` if they cannot be known.
@@ -52,9 +58,6 @@ fn compare(config: &Config, next: &Settings) -> anyhow::Result<()> {
         keeps_secret(config, next),
         "its secret for peers has changed, and cluster-secret-old lacks the present one"
     );
-    if let Some(directive) = next.missing_directory() {
-        bail!("the directory of its {directive} is missing");
-    }
     for (path, _) in &next.modules {
         let path = String::from_utf8_lossy(path);
         ensure!(Path::new(&*path).is_file(), "the module {path} is missing");
@@ -82,20 +85,19 @@ fn compare(config: &Config, next: &Settings) -> anyhow::Result<()> {
 /// Checks that the process may create or open the files that it writes outside `dir`.
 fn check_outputs(settings: &Settings) -> anyhow::Result<()> {
     let may_write = |path: &Path| access(path, Access::WRITE_OK).is_ok();
-    let may_create = |path: &Path| may_write(&path.with_file_name("."));
-    for (directive, name) in [("logfile", &settings.logfile), ("audit-log-file", &settings.audit.file)] {
+    let outputs = [
+        ("logfile", &*settings.logfile, "write"),
+        ("audit-log-file", settings.audit.path().unwrap_or_default(), "write"),
+        ("unixsocket", &*settings.unixsocket, "create"),
+    ];
+    for (directive, name, verb) in outputs.into_iter().filter(|(_, name, _)| !name.is_empty()) {
         let path = Path::new(name);
-        let opens = || if path.exists() { !path.is_dir() && may_write(path) } else { may_create(path) };
-        ensure!(
-            ["", "stdout", "syslog"].contains(&name.as_str()) || opens(),
-            "it cannot write its {directive}, {name}"
-        );
+        let directory = path.with_file_name(".");
+        ensure!(directory.is_dir(), "the directory of its {directive} is missing");
+        // A start replaces the socket.
+        let changed = if path.exists() && directive != "unixsocket" { path } else { &directory };
+        ensure!(!path.is_dir() && may_write(changed), "it cannot {verb} its {directive}, {name}");
     }
-    let socket = Path::new(&settings.unixsocket);
-    ensure!(
-        settings.unixsocket.is_empty() || !socket.is_dir() && may_create(socket),
-        "it cannot create its unixsocket"
-    );
     Ok(())
 }
 

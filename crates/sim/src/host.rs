@@ -180,7 +180,7 @@ impl Host {
                 read_file: |_, _| Err(std::io::ErrorKind::Unsupported.into()),
                 connect: |_| Box::pin(async { Err(std::io::ErrorKind::Unsupported.into()) }),
                 certificates: Vec::new,
-                check_configuration: |_| Ok(()),
+                check_configuration: |config| Ok((*config.current()).clone()),
             },
             audit: Arc::default(),
             ask_disk_space: Box::new(|| None),

@@ -27,6 +27,13 @@ pub struct Audit {
     pub rules: AuditRules,
 }
 
+impl Audit {
+    /// The path of the log, if it is written to a file.
+    pub fn path(&self) -> Option<&str> {
+        Some(self.file.as_str()).filter(|name| !matches!(*name, "" | "stdout" | "syslog"))
+    }
+}
+
 /// The rules that select commands for the audit log, by name, category and key pattern.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditRules {

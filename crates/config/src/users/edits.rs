@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use acl::Users;
 
-use crate::Config;
 use crate::rewrite::replace_or_remove;
+use crate::{Config, Settings};
 
 /// The name of the file in `dir` that records the users of the configuration.
 const USER_RECORD: &str = "configured-users";
@@ -47,7 +47,8 @@ impl Config {
     /// At a start: lets the edited users take precedence over the shared ones, until [`Self::drop_user_edits`].
     pub fn use_user_edits(&self) {
         *self.shared.users.record.lock() = Record::Inherited;
-        let (settings, names) = (self.current(), self.edited_names());
+        let settings = self.current();
+        let names = self.edited_names(&settings);
         // `requirepass` needs no edit, unless the backup has overridden it with `nopass`.
         let has_default_password = match settings.requirepass.is_empty() {
             true => !settings.users.needs_no_login(),
@@ -68,9 +69,16 @@ impl Config {
         self.shared.users.rebuild(&settings.requirepass, |present| present.edits = Some(edits));
     }
 
-    fn edited_names(&self) -> Vec<Vec<u8>> {
+    /// The users after a start with `next`, if edits in the files would change them.
+    pub fn pending_users(&self, next: &Settings) -> Option<Users> {
+        let current = self.users();
+        let edited = current.with_users_of(&next.users, &self.edited_names(next));
+        Some(edited.with_requirepass(&self.current().requirepass))
+            .filter(|edited| !edited.differing_names(&current).is_empty())
+    }
+
+    fn edited_names(&self, settings: &Settings) -> Vec<Vec<u8>> {
         let Some(recorded) = self.read_record().filter(|_| !self.has_no_user_files()) else { return Vec::new() };
-        let settings = self.current();
         let mut names = settings.users.differing_names(&recorded);
         // A deleted line does not open the server to everybody.
         let default = settings.users.default_user().name();

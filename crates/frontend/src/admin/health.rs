@@ -1,6 +1,7 @@
 //! The problems that only a node itself can see: those of its disk, its replicas, its link to a master and its
 //! certificates. The status, the metrics and the readiness check share them.
 
+mod next_start;
 mod sentinels;
 mod warnings;
 
@@ -15,6 +16,7 @@ use raft::{Clock as _, DiskFault, Group, Member, NodeId};
 use shard::{Replica, ReplicaHost as _, RunningScripts};
 
 use crate::service::Service;
+pub(super) use next_start::NextStart;
 pub(super) use sentinels::last_sentinels;
 pub(super) use warnings::warnings;
 
@@ -60,7 +62,10 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         found.extend(sentinels::problems(node));
     }
     found.extend(of_tls_files(node));
-    found.extend(of_next_start(node));
+    if leads && !node.config.users().has_writer() {
+        let closed = problem("member", "has no user that may write".to_owned(), "allow one with ACL SETUSER");
+        found.push(Problem { is_outage: true, allows_restart: true, ..closed });
+    }
     if let Some(address) = control::held_back_address(&node.control) {
         let text = format!("is set to announce the address of {address}, and takes it once that node stops");
         found.push(problem("member", text, "correct its cluster-announce-ip, -port, -tls-port or -bus-port"));
@@ -71,24 +76,6 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         found.push(Problem { is_outage: true, allows_restart: true, ..expired });
     }
     found
-}
-
-fn of_next_start(node: &Service) -> Option<Problem> {
-    let (why, advice) = if !node.config.current().aclfile.is_empty() && node.config.read_users().is_err() {
-        (
-            "its aclfile does not load".to_owned(),
-            "repair the file; ACL LOAD names the line, and ACL SAVE writes it anew",
-        )
-    } else if let Some(directive) = node.config.current().missing_directory() {
-        (format!("the directory of its {directive} is missing"), "create that directory, or mount its volume")
-    } else {
-        let why = (node.process.check_configuration)(&node.config).err()?;
-        (
-            format!("of its configuration: {why}"),
-            "repair the file; `cairn-server --check-config FILE` explains an error",
-        )
-    };
-    Some(problem("member", format!("could not start again, because {why}"), advice))
 }
 
 fn of_rival(node: &Service) -> Option<Problem> {

@@ -29,6 +29,7 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
         nodes: Vec::new(),
     };
     let settings = node.config.current();
+    let next_start = health::NextStart::of(node);
     let process = Process {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         run_id: node.process.run_id.clone(),
@@ -50,8 +51,14 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
         latency: Some(latency(node)),
         http_port: settings.http_port.into(),
         has_tls_http: settings.tls.http,
-        warnings: settings.warnings().into_iter().map(warning).chain(health::warnings(node)).collect(),
-        problems: health::problems(node),
+        warnings: settings
+            .warnings()
+            .into_iter()
+            .map(warning)
+            .chain(health::warnings(node))
+            .chain(next_start.warning)
+            .collect(),
+        problems: health::problems(node).into_iter().chain(next_start.problem).collect(),
         unreached_nodes: unreached_nodes(node),
         client_settings: client_settings(node),
         topology_format: node.control.formats().topology.into(),

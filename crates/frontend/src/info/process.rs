@@ -30,7 +30,7 @@ pub(crate) struct Process {
     pub(crate) memory: Arc<ProcessMemory>,
     pub(crate) cpu_times: fn() -> Option<CpuTimes>,
     pub(crate) certificates: Certificates,
-    pub(crate) check_configuration: fn(&config::Config) -> io::Result<()>,
+    pub(crate) check_configuration: fn(&config::Config) -> io::Result<config::Settings>,
     /// Connects to other servers, for MIGRATE and REPLICAOF.
     pub(crate) connect: Connect,
 }

@@ -16,9 +16,8 @@ pub(crate) fn make_absolute(settings: &mut Settings) -> anyhow::Result<()> {
             *path = absolute(path)?;
         }
     }
-    let audit = &mut settings.audit.file;
-    if !matches!(audit.as_str(), "" | "stdout" | "syslog") {
-        *audit = absolute(audit)?;
+    if let Some(path) = settings.audit.path() {
+        settings.audit.file = absolute(path)?;
     }
     Ok(())
 }

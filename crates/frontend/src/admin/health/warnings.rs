@@ -15,12 +15,6 @@ const CERTIFICATE_WARNING_SECONDS: u64 = 7 * 24 * 3600;
 
 /// What an operator should look at, although it may be intended or harmless.
 pub(in crate::admin) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
-    let warning = |directive: &str, text: String, advice: &str| Warning {
-        directive: directive.to_owned(),
-        text,
-        advice: advice.to_owned(),
-        nodes: Vec::new(),
-    };
     let expiring = certificate_seconds(node).filter(|seconds| (1..CERTIFICATE_WARNING_SECONDS).contains(seconds));
     let expiring = expiring.map(|_| {
         warning(
@@ -60,11 +54,16 @@ pub(in crate::admin) fn warnings(node: &Service) -> impl Iterator<Item = Warning
         warning("maxmemory", text, "restart the node under that limit")
     });
     let unnamed = sentinels::last_of_a_name(node).map(|sentinel| {
-        let text = format!("clients find no master under the name that only the dead Sentinel {sentinel} knew");
+        let text =
+            format!("the Sentinel {sentinel} is down, and no other Sentinel knows the master under the same name");
         warning("sentinel monitor", text, "give the other Sentinels that master name, if clients use it")
     });
     let others = [runaway, forwarded, unbound, late, unnamed].into_iter().flatten();
     [expiring, unverified, unchecked].into_iter().flatten().chain(unsaved).chain(others)
+}
+
+pub(super) fn warning(directive: &str, text: String, advice: &str) -> Warning {
+    Warning { directive: directive.to_owned(), text, advice: advice.to_owned(), nodes: Vec::new() }
 }
 
 /// Whether a server announces an IP address that its `bind` rules out.
