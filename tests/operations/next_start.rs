@@ -4,7 +4,7 @@ use std::fs;
 use std::net::TcpListener;
 
 use super::health::alone;
-use crate::harness::server::FILE;
+use crate::harness::server::{FILE, free_port};
 use crate::harness::{Directory, Value};
 
 #[test]
@@ -106,4 +106,12 @@ fn it_is_an_outage_if_no_user_may_write() {
         assert_eq!(server.client().run(&format!("ACL SETUSER {rules}")), Value::ok());
         admin.says("status", code, if code == 0 { "OK" } else { "has no user that may write" });
     }
+}
+
+#[test]
+fn a_server_with_a_sentinel_port_tries_its_announced_address() {
+    let [sentinel, closed] = [free_port(), free_port()];
+    let (_server, admin) =
+        alone(&format!("--sentinel-port {sentinel} --replica-announce-ip 127.0.0.1 --replica-announce-port {closed}"));
+    admin.await_status(0, "to which the node cannot connect");
 }

@@ -9,6 +9,7 @@ use shard::Delivery;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use crate::admin::health::announced;
 use crate::client::mailbox::Mailboxes;
 use crate::client::registry::Client;
 use crate::connection::{Connection, Io};
@@ -80,6 +81,7 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
                 node.queries.cursors.expire_regularly(&node.clock),
                 node.evict_clients_for_writes(),
                 second_master::watch(&node),
+                announced::watch(&node),
                 recover_transactions(&node.proxy)
             );
         })

@@ -1,6 +1,7 @@
 //! The problems that only a node itself can see: those of its disk, its replicas, its link to a master and its
 //! certificates. The status, the metrics and the readiness check share them.
 
+pub(crate) mod announced;
 mod next_start;
 mod sentinels;
 mod warnings;

@@ -29,6 +29,8 @@ pub(crate) struct ReplicationState {
     pub(crate) sentinel_hellos: SentinelHellos,
     /// Times how long writes wait for the members' first answers to a new leader, for `min-replicas-to-write`.
     pub(crate) first_answer_waits: FirstAnswerWaits,
+    /// The address that this server announces, if it cannot connect to it.
+    pub(crate) unreachable_announced: Mutex<Option<config::Member>>,
     /// The last leader of a server without a cluster, for Sentinel clients.
     last_master: Mutex<Option<Member>>,
 }
@@ -43,6 +45,7 @@ impl ReplicationState {
             step_downs: StepDowns::default(),
             sentinel_hellos: SentinelHellos::default(),
             first_answer_waits: FirstAnswerWaits::default(),
+            unreachable_announced: Mutex::default(),
             last_master: Mutex::default(),
         }
     }

@@ -1,13 +1,11 @@
 //! The warnings of a node. They change no exit code of `cairn-admin status`.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use admin_api::Warning;
-use config::Settings;
 use shard::{Replica, ReplicaHost as _};
 
-use super::{certificate_seconds, long_script, sentinels};
+use super::{announced, certificate_seconds, long_script, sentinels};
 use crate::service::Service;
 
 /// A certificate with less time left causes a warning.
@@ -41,14 +39,6 @@ pub(in crate::admin) fn warnings(node: &Service) -> impl Iterator<Item = Warning
         let text = format!("a read-only script of client {client} keeps a processor busy");
         warning("busy-reply-threshold", text, &format!("wait, or send `{kill}` there"))
     });
-    let forwarded = foreign_announced_port(&node.config.current()).map(|directive| {
-        let text = format!("{directive} sends clients to a port on which the node does not listen");
-        warning(directive, text, "correct it, unless that port is forwarded to the node")
-    });
-    let unbound = announces_unbound_address(&node.config.current()).then(|| {
-        let text = "replica-announce-ip sends clients to an address on which the node does not listen".to_owned();
-        warning("replica-announce-ip", text, "correct it, unless that address is forwarded to the node")
-    });
     let late = (node.process.memory.probe.has_late_rlimit)().then(|| {
         let text = "a memory rlimit was set after the start, so freed memory still counts against it".to_owned();
         warning("maxmemory", text, "restart the node under that limit")
@@ -58,32 +48,10 @@ pub(in crate::admin) fn warnings(node: &Service) -> impl Iterator<Item = Warning
             format!("the Sentinel {sentinel} is down, and no other Sentinel knows the master under the same name");
         warning("sentinel monitor", text, "give the other Sentinels that master name, if clients use it")
     });
-    let others = [runaway, forwarded, unbound, late, unnamed].into_iter().flatten();
+    let others = [runaway, late, unnamed].into_iter().flatten().chain(announced::warnings(node));
     [expiring, unverified, unchecked].into_iter().flatten().chain(unsaved).chain(others)
 }
 
 pub(super) fn warning(directive: &str, text: String, advice: &str) -> Warning {
     Warning { directive: directive.to_owned(), text, advice: advice.to_owned(), nodes: Vec::new() }
-}
-
-/// Whether a server announces an IP address that its `bind` rules out.
-fn announces_unbound_address(settings: &Settings) -> bool {
-    let ip = |host: &str| host.parse::<IpAddr>().ok().filter(|ip| !ip.is_unspecified());
-    let announced = settings.replication.announced_host().and_then(ip).filter(|_| !settings.cluster_enabled);
-    announced
-        .is_some_and(|announced| settings.bind.iter().all(|bound| ip(&bound.host).is_some_and(|ip| ip != announced)))
-}
-
-/// The directive that announces a port on which the node does not listen, at the node's own address.
-fn foreign_announced_port(settings: &Settings) -> Option<&'static str> {
-    let (directive, port, has_other_host) = match settings.cluster_enabled {
-        true => ("cluster-announce-port", settings.cluster_announce_port, !settings.cluster_announce_ip.is_empty()),
-        false => (
-            "replica-announce-port",
-            settings.replication.announce_port,
-            settings.replication.announced_host().is_some(),
-        ),
-    };
-    (!has_other_host && ![0, settings.port, settings.tls_port, settings.proxy_port].contains(&port))
-        .then_some(directive)
 }
