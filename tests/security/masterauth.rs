@@ -1,8 +1,11 @@
 //! `masterauth` changes while a server runs: as the login at a master, and as the secret of peers.
 
+use crate::cluster::proxy_only;
+use crate::harness::nodes::FREE_PORT;
 use crate::harness::room::Room;
 use crate::harness::trio::Trio;
 use crate::harness::{Server, Value, wait_for};
+use crate::operations::admin_cli::Admin;
 
 #[test]
 fn a_replica_logs_in_with_the_password_that_was_set_before_replicaof() {
@@ -40,4 +43,19 @@ fn peers_accept_a_node_that_restarts_with_the_rotated_secret() {
     // The next write needs the vote of the restarted node.
     trio.nodes[1].kill();
     trio.write_somewhere(&[0, 2], &[b"SET", b"key", b"2"]);
+}
+
+#[test]
+fn no_member_may_stop_while_a_sidecar_has_the_former_secret() {
+    let trio = Trio::start(&["--cluster-secret", "first", "--admin-port", FREE_PORT]);
+    let admin = Admin::of(&trio.nodes);
+    let mut sidecar = proxy_only::start(&[trio.nodes[0].port], &["--cluster-secret", "first"]);
+    wait_for("all sources", || (sidecar.info("proxy_sources") == "3").then_some(()));
+    admin.await_well();
+    admin.does("set cluster-secret second");
+    admin.says("status", 5, "serves a sidecar with the former secret");
+    admin.says("ok-to-stop", 5, "NO");
+    sidecar.kill();
+    let _sidecar = proxy_only::start(&[trio.nodes[0].port], &["--cluster-secret", "second"]);
+    admin.await_status(0, "OK");
 }

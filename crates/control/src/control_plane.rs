@@ -305,11 +305,20 @@ impl ControlPlane {
         &self.network.broadcast
     }
 
+    /// Whether a proxy-only node is connected with a former secret.
+    pub fn has_proxy_with_old_secret(&self) -> bool {
+        self.transport()
+            .and_then(Transport::links)
+            .iter()
+            .flatten()
+            .any(|link| link.node.is_proxy_only() && link.is_irreplaceable)
+    }
+
     /// The open connections to other nodes.
     pub fn links(&self) -> Vec<PeerLink> {
         let mut links = self.transport().and_then(Transport::links).unwrap_or_default();
         // A connection that this node has opened to its own address is no link to a peer.
-        links.retain(|link| link.node != self.id());
+        links.retain(|link| link.node != self.id() && !link.node.is_proxy_only());
         links
     }
 

@@ -133,7 +133,8 @@ pub struct PeerLink {
     pub since_ms: u64,
     /// How many bytes wait to be sent.
     pub queued_bytes: u64,
-    /// Whether the connection could not be opened again, as after a change of a certificate or of a firewall.
+    /// Whether the connection could not be opened again, as after a change of a certificate or of a firewall. The
+    /// connection of a proxy-only node is listed only if it has proved a former secret, and then has this flag.
     pub is_irreplaceable: bool,
 }
 

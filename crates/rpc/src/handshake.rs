@@ -90,6 +90,13 @@ pub(crate) struct PeerIdentity {
     pub(crate) node: NodeId,
     /// The peer's wall clock in ms when it sent its settings.
     pub(crate) wall_ms: u64,
+    /// The [`fingerprint`] of the secret that the peer has proved.
+    pub(crate) secret: [u8; 32],
+}
+
+/// Identifies a secret within this process.
+pub(crate) fn fingerprint(secret: &[u8]) -> [u8; 32] {
+    <Sha256 as sha2::Digest>::digest(secret).into()
 }
 
 /// The settings that each side sends about itself.
@@ -140,7 +147,7 @@ where
     expected.verify_slice(peer_proof).map_err(|_| HandshakeError::Refused(WRONG_SECRET.to_owned()))?;
     let peer = Settings::decode(peer_settings);
     peer.check(config).map_err(HandshakeError::Refused)?;
-    Ok(PeerIdentity { node: peer.node, wall_ms: peer.wall_ms })
+    Ok(PeerIdentity { node: peer.node, wall_ms: peer.wall_ms, secret: fingerprint(proof.secret) })
 }
 
 /// Runs the listener's side of the handshake. `channel` is set if the connection is encrypted. The caller sets the
@@ -212,7 +219,7 @@ where
     let local_settings = Settings::of(config).encode();
     let local_proof = mac(proof, LISTENER, &[&peer_nonce, &local_nonce, peer_settings, &local_settings]);
     write_frame(stream, &[&[1], &local_settings, &local_proof.finalize().into_bytes()]).await?;
-    Ok(PeerIdentity { node: peer.node, wall_ms: peer.wall_ms })
+    Ok(PeerIdentity { node: peer.node, wall_ms: peer.wall_ms, secret: fingerprint(proof.secret) })
 }
 
 const WRONG_SECRET: &str = "the secret (cluster-secret, or masterauth) differs between the two nodes";

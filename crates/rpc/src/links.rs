@@ -13,6 +13,7 @@ use tokio::task::JoinHandle;
 use crate::clocks::{ClockOffset, Clocks};
 use crate::config::RpcConfig;
 use crate::dial;
+use crate::handshake::{PeerIdentity, fingerprint};
 use crate::link::{Answer, Link, RequestRejected};
 use crate::notices::RefusalLog;
 use crate::tasks::spawn_link;
@@ -36,9 +37,9 @@ pub(crate) struct Context {
     pub(crate) config: Arc<RpcConfig>,
     pub(crate) clocks: Clocks,
     pub(crate) notices: RefusalLog,
-    /// The incoming connections of authenticated peers, by sequence number. Each value is the peer's id and the time
+    /// The incoming connections of authenticated peers, by sequence number. Each value is the peer and the time
     /// when it connected, in ms since 1970.
-    pub(crate) admitted: Mutex<BTreeMap<u64, (NodeId, u64)>>,
+    pub(crate) admitted: Mutex<BTreeMap<u64, (PeerIdentity, u64)>>,
 }
 
 impl Context {
@@ -158,14 +159,16 @@ impl Transport for PeerLinks {
         };
         let mut all: Vec<PeerLink> = outgoing.iter().filter_map(|link| link.peer_link()).collect();
         let admitted = self.context().admitted.lock();
-        let incoming = |(node, since_ms): &(NodeId, u64)| PeerLink {
-            node: *node,
+        let secret = self.context().config.access.rules().secrets.first().map(|secret| fingerprint(secret));
+        let incoming = |(peer, since_ms): &(PeerIdentity, u64)| PeerLink {
+            node: peer.node,
             is_outgoing: false,
             since_ms: *since_ms,
             queued_bytes: 0,
-            is_irreplaceable: false,
+            // A member tries its own connections.
+            is_irreplaceable: peer.node.is_proxy_only() && Some(peer.secret) != secret,
         };
-        all.extend(admitted.values().filter(|(node, _)| !node.is_proxy_only()).map(incoming));
+        all.extend(admitted.values().map(incoming).filter(|link| !link.node.is_proxy_only() || link.is_irreplaceable));
         Some(all)
     }
 

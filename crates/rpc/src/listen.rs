@@ -186,7 +186,7 @@ impl PeerLinks {
         context.notices.accepted(from);
         self.retry_now(proved.node);
         // Sending fails only when this node is stopping.
-        let admission = Admission::new(Arc::clone(context), proved.node);
+        let admission = Admission::new(Arc::clone(context), proved);
         let access = context.config.access.clone();
         let authenticated =
             AuthenticatedConnection { wire, access, node: proved.node, _permit: permit, _admission: admission };
@@ -317,10 +317,10 @@ struct Admission {
 }
 
 impl Admission {
-    fn new(context: Arc<Context>, node: NodeId) -> Self {
+    fn new(context: Arc<Context>, peer: PeerIdentity) -> Self {
         let mut admitted = context.admitted.lock();
         let number = admitted.last_key_value().map_or(0, |(last, _)| last + 1);
-        admitted.insert(number, (node, (context.config.wall_ms)()));
+        admitted.insert(number, (peer, (context.config.wall_ms)()));
         drop(admitted);
         Self { context, number }
     }

@@ -63,6 +63,10 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         found.extend(sentinels::problems(node));
     }
     found.extend(of_tls_files(node));
+    if would_lose_sidecar(node) {
+        let text = "serves a sidecar with the former secret, which could not connect after a restart".to_owned();
+        found.push(problem("member", text, "restart the sidecars with the new cluster-secret"));
+    }
     if leads && !node.config.users().has_writer() {
         let closed = problem("member", "has no user that may write".to_owned(), "allow one with ACL SETUSER");
         found.push(Problem { is_outage: true, allows_restart: true, ..closed });
@@ -163,6 +167,11 @@ fn of_tls_files(node: &Service) -> Option<Problem> {
         _ => return None,
     };
     Some(problem("certificate", text.to_owned(), advice))
+}
+
+/// Whether a restart of this node would cut off a sidecar. With `cluster-secret-old` it keeps the former secret.
+pub(super) fn would_lose_sidecar(node: &Service) -> bool {
+    node.config.current().cluster_secret_old.is_empty() && node.control.has_proxy_with_old_secret()
 }
 
 fn is_paused(node: &Service) -> bool {

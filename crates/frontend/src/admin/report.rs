@@ -129,6 +129,7 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) ->
             .iter()
             .flat_map(|(nodes, _)| nodes)
             .chain(&health::last_sentinels(node).unwrap_or_default())
+            .chain(&health::would_lose_sidecar(node).then(|| node.control.id()))
             .map(ToString::to_string)
             .collect(),
         differs: open.is_some_and(|replica| replica.shard.checks.differs()),

@@ -49,8 +49,14 @@ async fn shake_over(
 async fn both_ends_learn_node_and_clock() {
     for secret in ["", "s3cret"] {
         let [dialed, accepted] = shake(&config(1, secret), &config(2, secret)).await;
-        assert_eq!(dialed.unwrap(), PeerIdentity { node: NodeId([2; 20]), wall_ms: 2000 });
-        assert_eq!(accepted.unwrap(), PeerIdentity { node: NodeId([1; 20]), wall_ms: 1000 });
+        assert_eq!(
+            dialed.unwrap(),
+            PeerIdentity { node: NodeId([2; 20]), wall_ms: 2000, secret: fingerprint(secret.as_bytes()) }
+        );
+        assert_eq!(
+            accepted.unwrap(),
+            PeerIdentity { node: NodeId([1; 20]), wall_ms: 1000, secret: fingerprint(secret.as_bytes()) }
+        );
     }
 }
 

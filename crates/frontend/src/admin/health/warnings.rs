@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use admin_api::Warning;
-use shard::{Replica, ReplicaHost as _};
+use shard::Replica;
 
 use super::{announced, certificate_seconds, long_script, sentinels};
 use crate::service::Service;
@@ -48,7 +48,12 @@ pub(in crate::admin) fn warnings(node: &Service) -> impl Iterator<Item = Warning
             format!("the Sentinel {sentinel} is down, and no other Sentinel knows the master under the same name");
         warning("sentinel monitor", text, "give the other Sentinels that master name, if clients use it")
     });
-    let others = [runaway, late, unnamed].into_iter().flatten().chain(announced::warnings(node));
+    let rotating = !node.config.current().cluster_secret_old.is_empty() && node.control.has_proxy_with_old_secret();
+    let rotating = rotating.then(|| {
+        let text = "a sidecar has connected with cluster-secret-old".to_owned();
+        warning("cluster-secret-old", text, "restart the sidecars with the new secret before you remove that line")
+    });
+    let others = [rotating, runaway, late, unnamed].into_iter().flatten().chain(announced::warnings(node));
     [expiring, unverified, unchecked].into_iter().flatten().chain(unsaved).chain(others)
 }
 
