@@ -11,6 +11,9 @@ use crate::{Config, ConfigError, Plan, Settings, rows_of};
 /// In [`Config::member_settings`], this is followed by the original name of a command.
 const RENAME: &str = "rename-command ";
 
+/// [`Config::member_settings`] has this name if the member writes an audit log.
+const AUDITS: &str = "audits";
+
 /// The most bytes in the value of a shared directive.
 const VALUE_BYTES_MAX: usize = 4096;
 /// The one directive that a proxy-only node takes over from a member, besides the settings of the shard.
@@ -84,13 +87,18 @@ impl Config {
             (format!("{RENAME}{original}"), new.iter().copied().map(char::from).collect())
         };
         let renames = settings.renames.changes().map(rename);
-        of_members.map(|param| (param.name.to_owned(), param.text(&settings))).chain(renames).collect()
+        let audits = (!settings.audit.file.is_empty()).then(|| (AUDITS.to_owned(), String::new()));
+        of_members.map(|param| (param.name.to_owned(), param.text(&settings))).chain(renames).chain(audits).collect()
     }
 
     /// On a proxy-only node: takes over a member's number of databases and its [`Config::member_settings`], so that
     /// SELECT, CONFIG GET and INFO reply as on that member. Skips the settings that only a newer release knows.
     pub fn adopt_member_settings(&self, database_count: u32, member_settings: &[(String, String)]) {
-        *self.shared.member_settings.lock() = member_settings.to_vec();
+        let previous = std::mem::replace(&mut *self.shared.member_settings.lock(), member_settings.to_vec());
+        let audits = |settings: &[(String, String)]| settings.iter().any(|(name, _)| name == AUDITS);
+        if audits(member_settings) && !audits(&previous) && self.current().audit.file.is_empty() {
+            tracing::warn!("the audit logs of the members lack the clients of this node: set audit-log-file here too");
+        }
         self.change(|settings: &mut Settings| {
             settings.databases = database_count;
             let bytes = |text: &str| text.chars().filter_map(|char| u8::try_from(char).ok()).collect();

@@ -124,3 +124,10 @@ fn a_proxy_uses_tls_between_nodes_and_obeys_acl_strict() {
     wait_for("the members again", || answers(proxy.port).then_some(()));
     assert_eq!(client.run("INCR count"), Value::Integer(2));
 }
+
+#[test]
+fn a_proxy_warns_if_only_the_members_have_an_audit_log() {
+    let member = lone_member(CAIRN, free_port(), &["--audit-log-file", "stdout"]);
+    let mut proxy = start(&[member.port], &[]);
+    wait_for("the warning", || proxy.process().output().contains("set audit-log-file here too").then_some(()));
+}
