@@ -249,7 +249,11 @@ fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
                 "start it; if its disk is lost, wait until another server is the master. Then run `cairn-admin replace {address} NEW-HOST:PORT`, or start it with an empty dir. Unless initial-members lists both, give it `replicaof` with that master in place of initial-members"
             ),
         };
-        let problem = warning("member", format!("{address} does not answer"), &advice);
+        let problem = warning(
+            "member",
+            format!("{address} does not answer"),
+            &format!("{advice}. If it runs, check its log and the network"),
+        );
         let can_replace = cluster.mode == "cluster" && !needs_recovery;
         return Some(if can_replace {
             Problem { call: "replace".to_owned(), node: node.id.clone(), ..problem }

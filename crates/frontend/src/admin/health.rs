@@ -313,7 +313,7 @@ fn of_replica(replica: &Arc<Replica>) -> Option<Problem> {
             ),
             (false, false) => (
                 "its master",
-                "`cairn-admin check` names the keys. If the master is right: `cairn-admin resync NODE`; otherwise fail over, and the new master checks again",
+                "`cairn-admin check` names the keys. If the replicas agree with each other, the master is likely wrong: fail over, and the new master checks again. If the master is right: `cairn-admin resync NODE`",
             ),
         };
         problem("damage", format!("has a copy of shard {shard} that differs from {reference}"), advice)
