@@ -58,9 +58,6 @@ impl Flags {
     pub const ASKING: Self = Self(1 << 16);
     /// Not shown in the slow log.
     pub const SKIP_SLOWLOG: Self = Self(1 << 14);
-    /// The reply does not depend on data, so it may be produced before the replies to earlier commands of the same
-    /// connection.
-    pub const ORDER_FREE: Self = Self(1 << 11);
     /// A module adds the command.
     pub(crate) const MODULE: Self = Self(1 << 25);
     /// Clients cannot call the command, and do not see it.

@@ -210,11 +210,6 @@ impl StreamGroup {
         self.consumers.iter()
     }
 
-    /// The consumer with this position in the order of names.
-    pub fn consumer_at(&self, position: usize) -> Option<(&StreamName, &StreamConsumer)> {
-        self.consumers.at(position)
-    }
-
     /// The consumer with this name.
     pub fn consumer(&self, name: &[u8]) -> Option<&StreamConsumer> {
         self.consumers.get(name)
