@@ -80,7 +80,7 @@ async fn propose(node: &Service, next: &Functions) -> Result<bool, ErrorLine> {
     if !home.shard.formats.allows(Functions::format_of(&next.payload)) {
         return Err(NEEDS_UPGRADE.into());
     }
-    home.shard.propose_functions(next.version, &next.payload, node.clock.monotonic_ns());
+    home.shard.batches.propose_functions(next.version, &next.payload, node.clock.monotonic_ns());
     let applied = async {
         loop {
             match current_functions(node, &home) {

@@ -76,7 +76,7 @@ impl Notifier {
     /// Makes a replica report its changes to the notifier. `is_home`: this is the home replica, which clients use even
     /// while it does not lead.
     pub(crate) fn follow(self: &Arc<Self>, shard: &Shard, is_home: bool) {
-        shard.show_to_scripts(&self.subscriber_index.for_scripts, &self.renames);
+        shard.changes.show_to_scripts(&self.subscriber_index.for_scripts, &self.renames);
         shard.report_to(&(Arc::clone(self) as Arc<dyn ChangeObserver>), is_home);
     }
 
@@ -113,7 +113,7 @@ impl Notifier {
     }
 
     fn miss_stream(&self) -> Option<Arc<Shard>> {
-        self.miss_stream.read().upgrade().filter(|shard| shard.streams_events())
+        self.miss_stream.read().upgrade().filter(|shard| shard.changes.streams_events())
     }
 
     /// The event classes that replicas must report. Without a subscriber, that is at most key misses. Misses stay
@@ -134,7 +134,7 @@ impl Notifier {
             return;
         }
         if let Some(shard) = self.miss_stream() {
-            shard.stream_misses(&events, self.classes());
+            shard.changes.stream_misses(&events, self.classes());
         }
         if self.has_subscribers() {
             self.send(events, self.classes());

@@ -275,7 +275,7 @@ impl Evaluation<'_> {
         }
         let effects_before = self.overlay.log.end().effects;
         let mut reply = Reply::new(self.client.protocol);
-        let room = self.shard.reply_bytes_max().min(self.client.reply_bytes_max);
+        let room = self.shard.limits.reply_bytes_max().min(self.client.reply_bytes_max);
         reply.set_limit(room.max(SHORT_REPLY_BYTES));
         let (mut request, mut has_run) = (None, false);
         let mark = self.mark_item();

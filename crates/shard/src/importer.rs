@@ -131,7 +131,7 @@ impl Importer {
         self.applied().await?;
         let shard = &self.replica.shard;
         functions.version = shard.data.read().await.functions_version() + 1;
-        shard.propose_functions(functions.version, &functions.payload, self.clock.monotonic_ns());
+        shard.batches.propose_functions(functions.version, &functions.payload, self.clock.monotonic_ns());
         let has_them = |data: &Data| (data.functions_version() >= functions.version).then_some(());
         wait(&self.replica, PROPOSE_AGAIN_AFTER, has_them).await
     }
@@ -147,7 +147,7 @@ impl Importer {
     fn hold(&self, commands: Vec<u8>, count: usize) {
         let count = u32::try_from(count).expect("an entry is shorter than 4 GiB");
         let batch = Batch::of_import(&self.last, commands, count, self.clock.monotonic_ns());
-        self.replica.shard.propose_imported(batch);
+        self.replica.shard.batches.propose_imported(batch);
     }
 
     /// Waits until all proposed entries are applied.

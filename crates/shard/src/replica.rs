@@ -259,7 +259,7 @@ impl Replica {
         let status = self.status();
         let Some(group) = self.group.get().filter(|_| status.leads()) else { return false };
         let Some(successor) = status.most_up_to_date(suits) else { return false };
-        self.shard.pause(true);
+        self.shard.batches.pause(true);
         // Wait for the proposals in flight. If leadership ended first, their outcome would be uncertain.
         if tokio::time::timeout(ANSWERS_TIMEOUT, self.all_answered()).await.is_err() {
             tracing::warn!("leadership was not transferred: what was proposed is not committed in time");
@@ -285,7 +285,7 @@ impl Replica {
             // uncertain.
             drop(tokio::time::timeout(STEP_DOWN_TIMEOUT, self.stepped_down()).await);
         }
-        self.shard.pause(false);
+        self.shard.batches.pause(false);
         is_over
     }
 
@@ -388,11 +388,11 @@ impl Replica {
         if serving_state != self.shard.role.serving_state() {
             tracing::info!(?serving_state, term = status.term, "role in the shard's group");
             if leads {
-                self.shard.raise_clock(self.shard.applied.clock_ms());
+                self.shard.batches.raise_clock(self.shard.applied.clock_ms());
             }
         }
         let begins = leads && !self.leads();
-        self.shard.set_alone(status.voters.len() == 1);
+        self.shard.batches.set_alone(status.voters.len() == 1);
         self.shard.set_serving_state(serving_state);
         if status.snapshot != self.status.borrow().snapshot {
             self.snapshot_ms.store(wall_ms, Ordering::Relaxed);

@@ -56,9 +56,9 @@ pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, g
         if tick {
             ticked = Instant::now();
             replica.shard.give_up_overdue(now_ns, replica.leads() && replica.holds_lease(now_ns));
-            replica.shard.maybe_withdraw_steps(now_ns);
+            replica.shard.batches.maybe_withdraw_steps(now_ns);
             lease::check(&replica, now_ns);
-            replica.shard.retry();
+            replica.shard.batches.retry();
             replica.shard.retry_lock_waiters();
             stall_log.record(group.id(), replica.shard.stall(now_ns));
             if last_health_check.elapsed() >= HEALTH_CHECK_INTERVAL {

@@ -271,7 +271,7 @@ impl Shard {
         if !self.limits.disk.fits_log(staged.item_bytes()) {
             return AddOutcome::Refused(WriteRefusal::TooLongForDisk);
         }
-        if self.is_too_busy_for(staged) {
+        if self.batches.is_too_busy_for(staged) {
             return AddOutcome::Refused(WriteRefusal::Busy);
         }
         let is_held = || self.held_slots.is_any() && staged.is_about(|slot| self.held_slots.holds(slot));
@@ -301,7 +301,7 @@ impl Shard {
         }
         if self.role.change(serving_state) {
             self.suspend_blocked();
-            self.report_all_changed();
+            self.changes.report_all_changed();
             let mut open = self.batches.open.lock();
             open.evictions = None;
             open.steps.clear();
@@ -310,7 +310,7 @@ impl Shard {
             self.refuse_unproposed(WriteRefusal::ReadOnly);
         }
         self.redirect_blocked();
-        self.retry();
+        self.batches.retry();
         self.batches.due.notify_one();
         self.batches.capacity_freed.notify_waiters();
     }

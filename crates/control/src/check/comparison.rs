@@ -37,7 +37,7 @@ struct Comparison<'a> {
 /// Runs a check. It leaves no result if the replica loses its leadership.
 pub(super) async fn run(node: &ControlPlane, replica: &Replica, group: &Group) {
     let (checks, before) = (&replica.shard.checks, replica.shard.applied.index());
-    replica.shard.propose_check(None, node.clock.monotonic_ns());
+    replica.shard.batches.propose_check(None, node.clock.monotonic_ns());
     if !until_applied(replica, || checks.newest_id() > before).await {
         return;
     }
@@ -49,7 +49,7 @@ pub(super) async fn run(node: &ControlPlane, replica: &Replica, group: &Group) {
     let (findings, record) = Comparison { node, replica, group, id, members }.compare().await;
     let still_leads = || replica.leads() && replica.status().term == status.term;
     if let Some(record) = record.as_ref().filter(|_| still_leads()) {
-        replica.shard.propose_check(Some(record), node.clock.monotonic_ns());
+        replica.shard.batches.propose_check(Some(record), node.clock.monotonic_ns());
         until_applied(replica, || checks.record().is_some_and(|applied| applied.id == id)).await;
     }
     findings.iter().for_each(|finding| log(node, group, finding));

@@ -80,7 +80,7 @@ pub(crate) async fn answer_migration_check(node: &ControlPlane, request: &Reques
             Answer::Index(slots.parse().ok().zip(data).map_or(0, |(slots, data)| data.least_bytes_of(&slots)))
         }
         Request::CheckCapacity(_, bytes) => {
-            let why = replica.shard.lacks_capacity_for_migration(*bytes);
+            let why = replica.shard.limits.lacks_capacity_for_migration(*bytes);
             why.map_or(Answer::Accepted(None), |why| Answer::LacksCapacity(why.to_owned()))
         }
         _ => unreachable!("matched above"),

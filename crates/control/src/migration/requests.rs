@@ -194,10 +194,10 @@ pub(crate) async fn import_keys(node: &ControlPlane, group: GroupId, bytes: &[u8
         Some(Ok(_)) => return Answer::Refused("what had arrived is no longer there".to_owned()),
         None => return Answer::NotNow,
     }
-    if let Some(why) = replica.shard.lacks_capacity_for(&import) {
+    if let Some(why) = replica.shard.limits.lacks_capacity_for(&import) {
         return Answer::Refused(why.to_owned());
     }
-    if !replica.shard.propose_import(&import, node.clock.monotonic_ns()) {
+    if !replica.shard.batches.propose_import(&import, node.clock.monotonic_ns()) {
         return Answer::NotNow;
     }
     let is_waiting = |data: &shard::Data| data.migrations.next_chunk(number, term).is_ok_and(|next| next <= chunk);

@@ -61,7 +61,7 @@ pub(crate) async fn load_scripts(node: &ControlPlane, group: GroupId, chunk: Byt
     if missing.is_empty() {
         return Answer::Accepted(None);
     }
-    if !replica.shard.propose_scripts(missing.iter().map(|script| &script[..]), node.clock.monotonic_ns()) {
+    if !replica.shard.batches.propose_scripts(missing.iter().map(|script| &script[..]), node.clock.monotonic_ns()) {
         return Answer::NotNow;
     }
     let has_all =

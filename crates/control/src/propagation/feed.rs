@@ -104,7 +104,7 @@ fn propose_feed(node: &ControlPlane, replica: &Replica, renewed: Option<(FeedCha
             Some((_, id)) if !replica.shard.formats.allows(FEED_FORK_FORMAT) => (FeedChange::Restart, id),
             renewed => renewed.unwrap_or_else(|| (FeedChange::Continue, new_id(node))),
         };
-        replica.shard.propose_feed(&id, retention_ms, change, now_ns);
+        replica.shard.batches.propose_feed(&id, retention_ms, change, now_ns);
     }
     Ok(())
 }

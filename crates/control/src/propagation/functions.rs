@@ -152,7 +152,7 @@ impl FunctionsProposer {
         }
         let pause = if is_agreed() {
             let payload = Bytes::from_owner(Arc::clone(&functions.payload));
-            replica.shard.propose_functions(functions.version, &payload, now_ns);
+            replica.shard.batches.propose_functions(functions.version, &payload, now_ns);
             PROPOSE_AGAIN_AFTER + extra_time_for(payload.len())
         } else {
             AGREE_AGAIN_AFTER

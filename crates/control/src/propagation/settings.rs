@@ -111,7 +111,7 @@ pub(crate) fn propose_settings_of_peer(node: &ControlPlane, group: GroupId, line
     let Some(replica) = node.replica_of(group).filter(|replica| replica.leads()) else { return Answer::NotNow };
     match parse(lines) {
         Some(pairs) => {
-            replica.shard.propose_settings(&pairs, node.clock.monotonic_ns());
+            replica.shard.batches.propose_settings(&pairs, node.clock.monotonic_ns());
             Answer::Accepted(None)
         }
         None => Answer::Refused("settings that this version does not know".to_owned()),

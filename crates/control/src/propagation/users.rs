@@ -97,7 +97,7 @@ async fn replace_in_shard(
         if !replica.shard.formats.allows(USERS_FORMAT) {
             return Err(Refusal::Unreadable.to_string().into());
         }
-        replica.shard.propose_users(version, payload, node.clock.monotonic_ns());
+        replica.shard.batches.propose_users(version, payload, node.clock.monotonic_ns());
     } else {
         ask_leader(node, replica, version, payload).await?;
     }
@@ -128,7 +128,7 @@ pub(crate) fn propose_users_of_peer(node: &ControlPlane, group: GroupId, users: 
     let Some(replica) = node.replica_of(group).filter(|replica| replica.leads()) else { return Answer::NotNow };
     match users.split_first_chunk() {
         Some((version, payload)) if replica.shard.formats.allows(USERS_FORMAT) => {
-            replica.shard.propose_users(u64::from_be_bytes(*version), payload, node.clock.monotonic_ns());
+            replica.shard.batches.propose_users(u64::from_be_bytes(*version), payload, node.clock.monotonic_ns());
             Answer::Accepted(None)
         }
         _ => Answer::NotNow,

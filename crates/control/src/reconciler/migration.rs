@@ -106,7 +106,7 @@ pub(super) async fn reconcile_migrations(reconciler: Reconciler, shard: ShardId,
         let is_shown = cluster.routes().view().is_some_and(|view| view.version() >= desired.version);
         let is_due = proposed != (term, desired.version) || Instant::now() >= again_at;
         if is_shown && is_due && is_behind(&replica, desired.version) && may_write(&reconciler, &replica).await {
-            replica.shard.propose_slots(&desired, reconciler.node.clock.monotonic_ns());
+            replica.shard.batches.propose_slots(&desired, reconciler.node.clock.monotonic_ns());
             (proposed, again_at) = ((term, desired.version), Instant::now() + PROPOSE_AGAIN_AFTER);
         }
         let can_go = |known: &&Arc<SlotMigration>| known.is_running() || known.phase == MigrationPhase::Gathering;

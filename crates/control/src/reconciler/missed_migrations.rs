@@ -42,7 +42,7 @@ pub(super) async fn end_missed_migrations(reconciler: &Reconciler, shard: ShardI
                 tokio::time::sleep(CLOSED_WITHIN).await;
             } else if departed.is_empty() {
                 desired.migrations.extend(outcomes);
-                replica.shard.propose_slots(&desired, clock.monotonic_ns());
+                replica.shard.batches.propose_slots(&desired, clock.monotonic_ns());
             } else {
                 // Close the slots as a migration would. The next check finds that migration, and drops the keys. No
                 // real migration has the number of the recovery's version.

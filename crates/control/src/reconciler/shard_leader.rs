@@ -98,14 +98,14 @@ fn fence(
     };
     if keyless {
         let key = [node.random.next_u64() | 1, node.random.next_u64()];
-        replica.shard.propose_hash_key(key, node.clock.monotonic_ns());
+        replica.shard.batches.propose_hash_key(key, node.clock.monotonic_ns());
     }
     if version < desired.version && !proposes {
         return;
     }
     if version < desired.version {
         let fenced = FencedSlots { version: desired.version, slots: desired.slots };
-        replica.shard.propose_fence(&fenced, node.clock.monotonic_ns());
+        replica.shard.batches.propose_fence(&fenced, node.clock.monotonic_ns());
         return;
     }
     for closing in known.closing.iter().filter(|closing| version >= closing.number) {

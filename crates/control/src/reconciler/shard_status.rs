@@ -47,7 +47,7 @@ pub(super) async fn watch(reconciler: Reconciler, shard: ShardId, replica: Arc<R
         // Unpause clients only AFTER the new leader was observed. Until then they wait for this hidden leader to
         // transfer its leadership.
         if std::mem::take(&mut holds_clients) {
-            replica.shard.pause(false);
+            replica.shard.batches.pause(false);
         }
         if replica.leads() != led {
             // Wake the connections that wait for a leader.

@@ -46,7 +46,7 @@ fn propose_configured_settings(node: &ControlPlane, replica: &Replica) {
     };
     let pairs: Vec<_> = configured_shard_settings(node).into_iter().filter(differs).collect();
     if !pairs.is_empty() {
-        replica.shard.propose_settings(&pairs, node.clock.monotonic_ns());
+        replica.shard.batches.propose_settings(&pairs, node.clock.monotonic_ns());
     }
 }
 

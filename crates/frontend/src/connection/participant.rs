@@ -233,7 +233,7 @@ impl Connection {
     async fn log(&mut self, step: &LogStep, after_ms: u64) -> Outcome {
         let replica = Arc::clone(&self.session.replica);
         check_format(&self.io.node, &replica).await?;
-        replica.shard.stage_step(step, after_ms, &mut self.exchange.staged);
+        replica.shard.batches.stage_step(step, after_ms, &mut self.exchange.staged);
         self.await_replies().await;
         Ok(())
     }
@@ -276,8 +276,8 @@ pub(super) fn is_in_doubt(node: &Service, lock_age: Duration) -> bool {
 
 /// Waits until the slow script that the shard evaluates now has ended, or has exceeded `busy-reply-threshold`.
 async fn await_script_end(node: &Service, replica: &Replica) -> Outcome {
-    let Some(first) = replica.shard.evaluated_script() else { return Ok(()) };
-    while replica.shard.evaluated_script().is_some_and(|script| Arc::ptr_eq(&script, &first)) {
+    let Some(first) = replica.shard.batches.evaluated_script() else { return Ok(()) };
+    while replica.shard.batches.evaluated_script().is_some_and(|script| Arc::ptr_eq(&script, &first)) {
         if is_busy_for_long(node, replica) {
             return Err(Failure::Error(BUSY));
         }

@@ -26,7 +26,7 @@ impl Connection {
 
     /// What `maxmemory-clients` and the node's free memory allow.
     fn memory_bytes_max(&self) -> usize {
-        let free_bytes = self.session.replica.shard.reply_bytes_max();
+        let free_bytes = self.session.replica.shard.limits.reply_bytes_max();
         // The backend and the proxy make further copies, perhaps both on this node.
         let free_bytes = if self.route.is_backend { (free_bytes / 2).max(REPLY_BYTES_MIN) } else { free_bytes };
         let clients_bytes = self.io.node.clients.limit.limit_bytes.load(Ordering::Relaxed);

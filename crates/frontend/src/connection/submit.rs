@@ -129,7 +129,9 @@ impl Connection {
             match tokio::time::timeout(SHARD_TIMEOUT, &mut adding).await {
                 Ok(outcome) => return outcome,
                 // The log makes slow progress, so the batch will have space again.
-                Err(_) if shard.may_free_capacity(self.io.node.clock.monotonic_ns()) && !shard.held_slots.is_any() => {}
+                Err(_)
+                    if shard.batches.may_free_capacity(self.io.node.clock.monotonic_ns())
+                        && !shard.held_slots.is_any() => {}
                 Err(_) => return AddOutcome::Full,
             }
         }

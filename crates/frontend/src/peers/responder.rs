@@ -62,7 +62,8 @@ impl Responder {
             }
             Request::Totals(version) => self.totals(from, version, &mut answer).await,
             Request::Renew(kind) => {
-                let renew = |replica: &Arc<shard::Replica>| replica.shard.renew_stream(kind, control.random.next_u64());
+                let renew =
+                    |replica: &Arc<shard::Replica>| replica.shard.changes.renew_stream(kind, control.random.next_u64());
                 control.replicas().iter().for_each(renew);
             }
             Request::Read { kind, shard, start } => {
@@ -103,13 +104,13 @@ impl Responder {
         start: Start,
     ) -> Option<StreamBatch> {
         let replica = control.replica_of_shard(shard).filter(|replica| replica.leads())?;
-        replica.shard.renew_stream(kind, control.random.next_u64());
+        replica.shard.changes.renew_stream(kind, control.random.next_u64());
         if kind == StreamKind::Events {
             self.notifier.stream_misses_of(&replica.shard);
         }
         let cursor = match start {
             Start::End => None,
-            Start::AgeMs(age_ms) => replica.shard.rewind_stream(kind, Duration::from_millis(age_ms.into())),
+            Start::AgeMs(age_ms) => replica.shard.changes.rewind_stream(kind, Duration::from_millis(age_ms.into())),
             Start::Cursor(cursor) => Some(cursor),
         };
         replica.shard.read_stream(kind, cursor, Instant::now() + READ_WAIT).await

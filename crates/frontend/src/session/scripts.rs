@@ -419,7 +419,7 @@ impl Session {
 fn slow_scripts(node: &Service) -> Vec<std::sync::Arc<shard::RunningScript>> {
     let mut scripts = node.scripts.running.begun_by(u64::MAX);
     scripts.extend(node.proxy.slow_scripts());
-    scripts.extend(node.control.replicas().iter().filter_map(|replica| replica.shard.evaluated_script()));
+    scripts.extend(node.control.replicas().iter().filter_map(|replica| replica.shard.batches.evaluated_script()));
     scripts
 }
 

@@ -94,7 +94,7 @@ async fn run_query(attempt: &mut Attempt<'_, '_>, command: Command<'_>) -> Resul
             parts.iter().for_each(|part| reply.raw(part));
         }
         false => {
-            let working_bytes_max = attempt.sender.node.control.home().shard.working_bytes_max();
+            let working_bytes_max = attempt.sender.node.control.home().shard.limits.working_bytes_max();
             Merge::Query(command.arguments.raw().to_vec()).write_for(
                 &commands::InPlace { working_bytes_max },
                 &parts,

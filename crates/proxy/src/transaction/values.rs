@@ -78,14 +78,14 @@ impl Copies<'_> {
     fn run(&mut self, command: Command<'_>) -> Result<Bytes, Stop> {
         let (Command { operation, spec, arguments }, home) = (command, self.node.control.home());
         let mut context = command.context(NOW_MS);
-        context.working_bytes_max = home.shard.working_bytes_max();
+        context.working_bytes_max = home.shard.limits.working_bytes_max();
         let needed_bytes = commands::allocation_estimate(spec, &self.keyspace, arguments, &context)
             .map_err(|_| Stop::refused(commands::TooMuchWork::ERROR))?;
         if needed_bytes > UNMEASURED_BYTES {
             self.node.stats.memory.measure();
         }
         let (bytes_max, mut reply) =
-            (home.shard.working_bytes_max(), self.node.stats.memory.new_reply(operation.protocol));
+            (home.shard.limits.working_bytes_max(), self.node.stats.memory.new_reply(operation.protocol));
         if needed_bytes > bytes_max as u64 {
             return Err(Stop::refused(NO_MEMORY_IN_PROXY));
         }

@@ -298,10 +298,10 @@ impl Evaluation<'_> {
         match spec.is_write() {
             true => self.budget.working_bytes_max(),
             // Apply repeats the read on every voter, without a limit.
-            false if self.is_dry_run() => self.budget.working_bytes_max().min(self.shard.working_bytes_max()),
+            false if self.is_dry_run() => self.budget.working_bytes_max().min(self.shard.limits.working_bytes_max()),
             // The limit would fail the command here, and not in apply.
             false if self.overlay.is_logged(spec) => usize::MAX,
-            false => self.shard.working_bytes_max(),
+            false => self.shard.limits.working_bytes_max(),
         }
     }
 

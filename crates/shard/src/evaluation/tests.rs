@@ -290,12 +290,12 @@ async fn a_rejected_batch_is_evaluated_again_with_a_fresh_library() {
     let mut leader = Member::new(EFFECTS_FORMAT);
     let code = b"#!lua name=lib\nlocal n = 0 redis.register_function('count', function() n = n + 1 return n end)";
     let libraries = scripting::Libraries::default().with(load_library(code, u64::MAX).unwrap(), false).unwrap();
-    leader.shard.propose_functions(1, &Functions::default().changed(libraries).payload, 0);
+    leader.shard.batches.propose_functions(1, &Functions::default().changed(libraries).payload, 0);
     leader.commit().await;
     assert_eq!(leader.run("FCALL count 0").await + &leader.run("FCALL count 0").await, ":1\r\n:2\r\n");
     ["INCR n", "FCALL count 0"].into_iter().for_each(|line| leader.send(line));
     leader.propose().await.into_iter().for_each(|sealed| sealed.owner.rejected(Rejection::NoLease));
-    leader.shard.retry();
+    leader.shard.batches.retry();
     assert_eq!(leader.commit().await.1, ":1\r\n:1\r\n");
 }
 
@@ -364,7 +364,7 @@ async fn neither_the_log_nor_a_snapshot_runs_the_code_of_a_library() {
     let [mut leader, mut follower] = [EFFECTS_FORMAT; 2].map(Member::new);
     let code = b"#!lua name=lib\nredis.register_function('one', function() return 1 end)";
     let libraries = scripting::Libraries::default().with(load_library(code, u64::MAX).unwrap(), false).unwrap();
-    leader.shard.propose_functions(1, &Functions::default().changed(libraries.clone()).payload, 0);
+    leader.shard.batches.propose_functions(1, &Functions::default().changed(libraries.clone()).payload, 0);
     let (entries, _) = leader.commit().await;
     assert!(crate::scripts::renew_engine(), "the leader has used the VM of this thread");
     follower.follow(&entries).await;

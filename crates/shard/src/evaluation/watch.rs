@@ -42,7 +42,7 @@ impl ScriptWatch {
     /// Returns whether the script was killed.
     pub(super) fn end(&self) -> bool {
         let Some(script) = self.call.take().and_then(|call| call.slow.into_inner()) else { return false };
-        self.shard.set_evaluated_script(None);
+        self.shard.batches.set_evaluated_script(None);
         script.end()
     }
 
@@ -55,7 +55,7 @@ impl ScriptWatch {
         }
         let script = call.slow.get_or_init(|| {
             let script = Arc::new(RunningScript::new(call.spec, &call.raw, call.client, call.since_ns));
-            self.shard.set_evaluated_script(Some(Arc::clone(&script)));
+            self.shard.batches.set_evaluated_script(Some(Arc::clone(&script)));
             script
         });
         self.is_cancelled.set(self.is_cancelled() || !self.shard.awaits_evaluation());

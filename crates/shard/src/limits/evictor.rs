@@ -102,7 +102,7 @@ impl Evictor {
             self.pool.forget_chosen();
         }
         let excess = shard.limits.memory.excess_bytes().saturating_sub(pending);
-        if excess == 0 || !shard.takes_evictions() {
+        if excess == 0 || !shard.batches.takes_evictions() {
             return;
         }
         let wanted = excess + (settings.maxmemory_bytes / HEADROOM_DIVISOR).min(HEADROOM_BYTES_MAX);
@@ -132,7 +132,7 @@ impl Evictor {
         drop(data);
         shard.limits.memory.record_victims(keys > 0 || pending > 0 || has_expired);
         if keys > 0 {
-            shard.propose_evictions(Batch::of_evictions(
+            shard.batches.propose_evictions(Batch::of_evictions(
                 payload,
                 keys,
                 PendingEvictions::new(&self.pending_bytes, bytes),

@@ -15,6 +15,6 @@ pub(super) fn check(replica: &Replica, now_ns: u64) {
     let is_lease_lost = is_relied_on(replica) && !replica.holds_lease(now_ns) && replica.status().voters.len() > 1;
     let was_lease_lost = replica.shard.changes.observed.is_lease_lost.swap(is_lease_lost, Ordering::Relaxed);
     if is_lease_lost && !was_lease_lost {
-        replica.shard.report_all_changed();
+        replica.shard.changes.report_all_changed();
     }
 }

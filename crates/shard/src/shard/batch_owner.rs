@@ -62,15 +62,15 @@ impl BatchOwner {
     /// entry was out of sequence and had no effect, so the batch is held to be proposed again.
     pub(crate) fn finish(self) {
         if self.is_taken {
-            self.shard.count_answered();
+            self.shard.batches.count_answered();
         } else {
-            self.shard.hold_again(&self.ticket);
+            self.shard.batches.hold_again(&self.ticket);
         }
     }
 
     fn land(&mut self) {
         if self.in_flight_since.take().is_some() {
-            self.shard.landed();
+            self.shard.batches.landed();
         }
     }
 }
@@ -86,10 +86,10 @@ impl ProposalOwner for BatchOwner {
     fn rejected(mut self, reason: Rejection) {
         self.shard.batches.open.lock().is_rejected = true;
         match reason {
-            Rejection::NotLeader | Rejection::NoLease => self.shard.hold_again(&self.ticket),
+            Rejection::NotLeader | Rejection::NoLease => self.shard.batches.hold_again(&self.ticket),
             Rejection::Stopping => {
                 let why = self.shard.refusal().unwrap_or(WriteRefusal::NoReplicas);
-                self.shard.answer(&self.ticket, |batch| self.shard.refuse(batch, why));
+                self.shard.batches.answer(&self.ticket, |batch| self.shard.refuse(batch, why));
             }
         }
         self.land();
@@ -103,7 +103,7 @@ impl Drop for BatchOwner {
             self.shard.uncertain(&self.ticket);
         }
         if !self.is_adopted {
-            self.shard.count_decided(self.ticket.term);
+            self.shard.batches.count_decided(self.ticket.term);
         }
     }
 }

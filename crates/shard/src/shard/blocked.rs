@@ -9,7 +9,7 @@ use resp::ArgumentRanges;
 use slot::Slot;
 
 use super::key_waiters::KeyWaiters;
-use super::{AWAIT_MAX_NS, Batch, HOLD_MAX_NS, ServingState, Shard, WriteRefusal};
+use super::{AWAIT_MAX_NS, Batch, Batches, HOLD_MAX_NS, ServingState, Shard, WriteRefusal};
 use crate::blocked::{
     BlockedCommand, BlockedCommands, BlockedId, DEMOTED, Denied, UNSEEN_ELEMENT_BYTES, UnblockReason, Withdrawn,
     distinct_keys,
@@ -89,8 +89,8 @@ impl Shard {
         match self.blocked.with(|blocked| blocked.withdraw(client, reason, is_remembered)) {
             Withdrawn::Yes(command, successors) => {
                 let reply = command.reply_when_unblocked(reason);
-                self.make_due(successors);
-                self.deliver_each(reply.map(|reply| (command.route, reply)));
+                self.batches.make_due(successors);
+                self.batches.deliver_each(reply.map(|reply| (command.route, reply)));
                 UnblockOutcome::Yes
             }
             Withdrawn::InFlight => UnblockOutcome::NotYet,
@@ -141,14 +141,6 @@ impl Shard {
         })
     }
 
-    /// Queues these blocked commands for the next batch. They must already be marked for a retry.
-    pub(crate) fn make_due(&self, mut due: Vec<BlockedId>) {
-        if !due.is_empty() {
-            self.batches.open.lock().due_blocked.append(&mut due);
-            self.batches.due.notify_one();
-        }
-    }
-
     /// Adds blocked commands to a batch that is about to be sealed. Sends an error to the clients that have lost the
     /// ACL permission for their command. Returns the commands that are left for the next batch.
     pub(super) fn place_blocked(&self, batch: &mut Batch, due: Vec<BlockedId>, wall_ms: u64) -> Vec<BlockedId> {
@@ -157,7 +149,7 @@ impl Shard {
             self.blocked.with(|blocked| (batch.place(blocked, due, free_bytes), blocked.take_denied()));
         for Denied { command, revoked, successors } in denied {
             (revoked.log)(wall_ms);
-            self.deliver_each([(command.route, command.error(&revoked.error))]);
+            self.batches.deliver_each([(command.route, command.error(&revoked.error))]);
             if !successors.is_empty() {
                 due.extend(successors);
                 self.batches.due.notify_one();
@@ -181,7 +173,7 @@ impl Shard {
         let keys = self.blocked.with(|blocked| blocked.all_keys());
         let ready = self.ready(&keys, &data);
         drop(data);
-        self.make_due(ready);
+        self.batches.make_due(ready);
     }
 
     /// Sends blocked clients an error, unless their command is in flight. In a cluster they stay blocked instead, until
@@ -199,7 +191,7 @@ impl Shard {
             return;
         }
         let dismissed = self.blocked.with(|blocked| blocked.dismiss_while_demoted());
-        self.deliver_each(dismissed.iter().map(|command| (command.route, command.not_run(DEMOTED))));
+        self.batches.deliver_each(dismissed.iter().map(|command| (command.route, command.not_run(DEMOTED))));
     }
 
     /// In a cluster, while this replica does not lead: redirects blocked clients if the new leader of their slot is
@@ -219,7 +211,7 @@ impl Shard {
             let redirection = redirect(slot, command.route.client).or_else(|| redirections.get(&slot).cloned())?;
             Some((command.route, command.not_run(&redirection)))
         };
-        self.deliver_each(dismissed.iter().filter_map(told));
+        self.batches.deliver_each(dismissed.iter().filter_map(told));
     }
 
     /// Redirects blocked clients like [`Self::redirect_blocked`]. If no leader is known for too long, the clients get
@@ -231,7 +223,8 @@ impl Shard {
         self.redirect_blocked();
         let after_ns = if self.role.serving_state() == ServingState::Awaiting { AWAIT_MAX_NS } else { HOLD_MAX_NS };
         let dismissed = self.blocked.with(|blocked| blocked.dismiss_overdue(now_ns, after_ns));
-        self.deliver_each(dismissed.iter().map(|command| (command.route, command.not_run(commands::CLUSTER_DOWN))));
+        self.batches
+            .deliver_each(dismissed.iter().map(|command| (command.route, command.not_run(commands::CLUSTER_DOWN))));
     }
 
     /// Whether blocked clients wait to be redirected.
@@ -243,7 +236,7 @@ impl Shard {
     pub fn unblock_all(&self, why: &str) {
         if self.blocked.is_any() {
             let dismissed = self.blocked.with(|blocked| blocked.dismiss(|_| true));
-            self.deliver_each(dismissed.iter().map(|command| (command.route, command.not_run(why))));
+            self.batches.deliver_each(dismissed.iter().map(|command| (command.route, command.not_run(why))));
         }
     }
 
@@ -256,7 +249,7 @@ impl Shard {
             if with_node { Vec::new() } else { blocked.dismiss(|_| true) }
         });
         self.batches.open.lock().due_blocked.clear();
-        self.deliver_each(dismissed.iter().map(|command| (command.route, self.dismissal(command))));
+        self.batches.deliver_each(dismissed.iter().map(|command| (command.route, self.dismissal(command))));
     }
 
     /// Redirects the blocked clients whose keys another shard now serves. Clients on a slot that is closed for a
@@ -276,7 +269,7 @@ impl Shard {
                 command.route.client,
             ))
         };
-        self.deliver_each(dismissed.iter().map(|command| (command.route, told(command))));
+        self.batches.deliver_each(dismissed.iter().map(|command| (command.route, told(command))));
     }
 
     /// Returns the blocked commands of a refused batch to their old positions in the queue, and schedules their retry
@@ -299,8 +292,8 @@ impl Shard {
             }
             told
         });
-        self.deliver_each(told);
-        self.make_due(due);
+        self.batches.deliver_each(told);
+        self.batches.make_due(due);
     }
 
     /// Sends `-UNCERTAIN` to the blocked clients whose commands were in a batch with an unknown outcome. Those commands
@@ -314,13 +307,23 @@ impl Shard {
             lost.iter().for_each(|command| due.extend(blocked.successors(command)));
             lost
         });
-        self.make_due(due);
-        self.deliver_each(lost.iter().map(|command: &BlockedCommand| (command.route, command.uncertain())));
+        self.batches.make_due(due);
+        self.batches.deliver_each(lost.iter().map(|command: &BlockedCommand| (command.route, command.uncertain())));
+    }
+}
+
+impl Batches {
+    /// Queues these blocked commands for the next batch. They must already be marked for a retry.
+    pub(crate) fn make_due(&self, mut due: Vec<BlockedId>) {
+        if !due.is_empty() {
+            self.open.lock().due_blocked.append(&mut due);
+            self.due.notify_one();
+        }
     }
 
     /// Sends a buffer of replies to the inbox of this connection's I/O thread.
     pub(crate) fn deliver_to(&self, route: Route, delivery: Delivery) {
-        self.batches.inboxes[usize::from(route.io)].deliver(delivery);
+        self.inboxes[usize::from(route.io)].deliver(delivery);
     }
 
     /// Gives replies to clients that were blocked.

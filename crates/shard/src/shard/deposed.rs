@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use raft::CommittedEntry;
 
-use super::{BatchOwner, OutstandingBatch, ServingState, Shard, WriteRefusal};
+use super::{BatchOwner, Batches, OutstandingBatch, ServingState, Shard, WriteRefusal};
 
 impl Shard {
     /// Gives an owner to each entry that belongs to an orphan. Called before the entries are applied.
@@ -35,8 +35,8 @@ impl Shard {
     /// Settles the batches that were sealed before `term` and have not been applied. Called when an entry of that term
     /// has been applied.
     pub(crate) fn settle_earlier_terms(&self, term: u64) {
-        let lost = self.tickets_where(|ticket| ticket.term < term);
-        lost.iter().for_each(|ticket| self.hold_again(ticket));
+        let lost = self.batches.tickets_where(|ticket| ticket.term < term);
+        lost.iter().for_each(|ticket| self.batches.hold_again(ticket));
         if !lost.is_empty() && self.role.serving_state() == ServingState::Following {
             self.refuse_unproposed(WriteRefusal::ReadOnly);
         }
@@ -46,10 +46,12 @@ impl Shard {
 
     /// Answers the orphans with `-UNCERTAIN`. Called when the replica closes.
     pub(super) fn abandon_orphans(&self) {
-        self.tickets_where(OutstandingBatch::is_orphan).iter().for_each(|ticket| self.uncertain(ticket));
+        self.batches.tickets_where(OutstandingBatch::is_orphan).iter().for_each(|ticket| self.uncertain(ticket));
     }
+}
 
+impl Batches {
     fn tickets_where(&self, is_meant: impl Fn(&Arc<OutstandingBatch>) -> bool) -> Vec<Arc<OutstandingBatch>> {
-        self.batches.open.lock().tickets.iter().filter(|ticket| is_meant(ticket)).cloned().collect()
+        self.open.lock().tickets.iter().filter(|ticket| is_meant(ticket)).cloned().collect()
     }
 }

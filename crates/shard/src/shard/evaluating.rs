@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use raft::{ProposalOwner, Rejection};
 
-use super::{BatchOwner, OutstandingBatch, Sealed, ServingState, Shard, WriteRefusal};
+use super::{BatchOwner, Batches, OutstandingBatch, Sealed, ServingState, Shard, WriteRefusal};
 use crate::batch::Batch;
 use crate::batch::outcome::Outcome;
 use crate::inbox::Delivery;
@@ -40,48 +40,6 @@ pub(crate) struct Evaluated {
 }
 
 impl Shard {
-    /// The slow script that this leader evaluates. Writes wait for it, and reads do not.
-    pub fn evaluated_script(&self) -> Option<Arc<RunningScript>> {
-        let EvaluatedScript { is_any, script, .. } = &self.batches.evaluated_script;
-        is_any.load(Ordering::Relaxed).then(|| script.lock().clone())?
-    }
-
-    pub(crate) fn set_evaluated_script(&self, script: Option<Arc<RunningScript>>) {
-        self.batches.evaluated_script.is_any.store(script.is_some(), Ordering::Relaxed);
-        *self.batches.evaluated_script.script.lock() = script;
-        self.batches.evaluated_script.is_overdue.store(false, Ordering::Relaxed);
-    }
-
-    /// Refuses the steps of transactions that wait for an overdue script. The sealer calls this periodically.
-    pub(crate) fn maybe_withdraw_steps(&self, now_ns: u64) {
-        // While this lock is held, the script cannot end, so the sealed batch is not proposed.
-        let script = self.batches.evaluated_script.script.lock();
-        if script.as_ref().is_none_or(|script| now_ns < script.since_ns + STEP_WAIT_MAX_NS)
-            || self.batches.evaluated_script.is_overdue.swap(true, Ordering::Relaxed)
-        {
-            return;
-        }
-        let mut open = self.batches.open.lock();
-        let mut routes = open.batch.withdraw_steps();
-        routes.extend(open.held.iter_mut().flat_map(Batch::withdraw_steps));
-        // All earlier batches have their replies before an evaluation begins.
-        if let Some(ticket) = open.tickets.back().filter(|_| open.is_evaluating) {
-            routes.extend(ticket.batch.lock().iter_mut().flat_map(Batch::withdraw_steps));
-        }
-        drop((open, script));
-        for route in routes {
-            let bytes = format!("-{BUSY}\r\n").into_bytes();
-            let delivery = Delivery { parts: vec![(route, bytes.len())], bytes, ..Delivery::default() };
-            self.batches.inboxes[usize::from(route.io)].deliver(delivery);
-        }
-        self.batches.capacity_freed.notify_waiters();
-    }
-
-    /// Whether a step comes after [`Self::maybe_withdraw_steps`] has refused the others. Hold the lock of the open batch.
-    pub(super) fn is_too_busy_for(&self, staged: &Staged) -> bool {
-        self.batches.evaluated_script.is_overdue.load(Ordering::Relaxed) && staged.is_withdrawable()
-    }
-
     /// Whether this replica still wants to propose what it evaluates.
     pub(crate) fn awaits_evaluation(&self) -> bool {
         self.role.serving_state() == ServingState::Leading && !self.role.is_closing()
@@ -117,5 +75,49 @@ impl Shard {
         self.batches.open.lock().count_entry();
         let ticket = OutstandingBatch { bytes: AtomicUsize::new(0), batch: Mutex::new(None), sealed_ns: 0, term };
         Sealed { payload, owner: BatchOwner::new(Arc::clone(self), Arc::new(ticket)), term, evaluation: None }
+    }
+}
+
+impl Batches {
+    /// The slow script that this leader evaluates. Writes wait for it, and reads do not.
+    pub fn evaluated_script(&self) -> Option<Arc<RunningScript>> {
+        let EvaluatedScript { is_any, script, .. } = &self.evaluated_script;
+        is_any.load(Ordering::Relaxed).then(|| script.lock().clone())?
+    }
+
+    pub(crate) fn set_evaluated_script(&self, script: Option<Arc<RunningScript>>) {
+        self.evaluated_script.is_any.store(script.is_some(), Ordering::Relaxed);
+        *self.evaluated_script.script.lock() = script;
+        self.evaluated_script.is_overdue.store(false, Ordering::Relaxed);
+    }
+
+    /// Refuses the steps of transactions that wait for an overdue script. The sealer calls this periodically.
+    pub(crate) fn maybe_withdraw_steps(&self, now_ns: u64) {
+        // While this lock is held, the script cannot end, so the sealed batch is not proposed.
+        let script = self.evaluated_script.script.lock();
+        if script.as_ref().is_none_or(|script| now_ns < script.since_ns + STEP_WAIT_MAX_NS)
+            || self.evaluated_script.is_overdue.swap(true, Ordering::Relaxed)
+        {
+            return;
+        }
+        let mut open = self.open.lock();
+        let mut routes = open.batch.withdraw_steps();
+        routes.extend(open.held.iter_mut().flat_map(Batch::withdraw_steps));
+        // All earlier batches have their replies before an evaluation begins.
+        if let Some(ticket) = open.tickets.back().filter(|_| open.is_evaluating) {
+            routes.extend(ticket.batch.lock().iter_mut().flat_map(Batch::withdraw_steps));
+        }
+        drop((open, script));
+        for route in routes {
+            let bytes = format!("-{BUSY}\r\n").into_bytes();
+            let delivery = Delivery { parts: vec![(route, bytes.len())], bytes, ..Delivery::default() };
+            self.inboxes[usize::from(route.io)].deliver(delivery);
+        }
+        self.capacity_freed.notify_waiters();
+    }
+
+    /// Whether a step comes after [`Self::maybe_withdraw_steps`] has refused the others. Hold the lock of the open batch.
+    pub(super) fn is_too_busy_for(&self, staged: &Staged) -> bool {
+        self.evaluated_script.is_overdue.load(Ordering::Relaxed) && staged.is_withdrawable()
     }
 }

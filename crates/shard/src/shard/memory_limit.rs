@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use raft::Clock;
 
-use super::{HOLD_MAX_NS, STALLED_AFTER_NS, Shard};
+use super::{Batches, HOLD_MAX_NS, STALLED_AFTER_NS, Shard};
 use crate::batch::Batch;
 use crate::limits::memory::{Admission, EMPTY_BYTES};
 use crate::refusals::{NODE_OOM, OOM, WriteRefusal};
@@ -26,22 +26,24 @@ impl Shard {
         self.applied.data_bytes() + EMPTY_BYTES
     }
 
-    /// Whether evictions can be proposed at the moment.
-    pub(crate) fn takes_evictions(&self) -> bool {
-        let open = self.batches.open.lock();
-        open.evictions.is_none() && open.held.is_empty() && !open.paused
-    }
-
     /// Resets the shard's counters, for CONFIG RESETSTAT.
     pub fn reset_stats(&self) {
         self.stats.reset();
         self.limits.memory.evicted.store(0, Ordering::Relaxed);
     }
+}
+
+impl Batches {
+    /// Whether evictions can be proposed at the moment.
+    pub(crate) fn takes_evictions(&self) -> bool {
+        let open = self.open.lock();
+        open.evictions.is_none() && open.held.is_empty() && !open.paused
+    }
 
     /// Proposes evictions, ahead of the open batch.
     pub(crate) fn propose_evictions(&self, evictions: Batch) {
-        self.batches.open.lock().evictions = Some(evictions);
-        self.batches.due.notify_one();
+        self.open.lock().evictions = Some(evictions);
+        self.due.notify_one();
     }
 }
 
@@ -147,7 +149,7 @@ impl MemoryReservation {
             if shard.role.is_closing() {
                 return Err(WriteRefusal::NoReplicas);
             }
-            if now_ns.saturating_sub(began_ns) > HOLD_MAX_NS && !shard.may_free_capacity(now_ns) {
+            if now_ns.saturating_sub(began_ns) > HOLD_MAX_NS && !shard.batches.may_free_capacity(now_ns) {
                 return Err(if holds_lease() { WriteRefusal::Stalled } else { WriteRefusal::NoReplicas });
             }
             if now_ns.saturating_sub(progress_ns) > NO_PROGRESS_MAX_NS {

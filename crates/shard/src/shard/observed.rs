@@ -8,7 +8,7 @@ use keyspace::{Event, EventClasses};
 use tokio::time::{Instant, timeout_at};
 
 use super::data_access::LOCK_WAIT;
-use super::{ServingState, Shard};
+use super::{ChangeOutputs, ServingState, Shard};
 use crate::changes::packed::{pack_events, pack_keys};
 use crate::changes::stream::{Buffer, ChangeStream, StreamBatch, StreamCursor, StreamKind};
 use crate::changes::{ChangeObserver, Gate, Interest, KeyStep, Report};
@@ -23,13 +23,6 @@ impl Shard {
         if self.changes.observed.is_home.swap(is_home, Ordering::Relaxed) != is_home || is_new {
             self.renew_interest();
         }
-    }
-
-    /// Sets the Pub/Sub subscriber counts and the command names that scripts see while this replica leads. Call it before
-    /// clients are served; only the first call has an effect.
-    pub fn show_to_scripts(&self, subscribers: &Arc<NodeSubscribers>, renames: &Arc<commands::Renames>) {
-        self.changes.observed.renames.get_or_init(|| Arc::clone(renames));
-        self.changes.observed.subscribers.get_or_init(|| Arc::clone(subscribers));
     }
 
     /// Asks the observer again which keyspace events it needs, and tells the keyspace. Call it when the answer may have
@@ -55,10 +48,10 @@ impl Shard {
     pub(crate) fn interest(&self) -> Interest {
         let Some(observer) = self.changes.observed.observer.get() else { return Interest::default() };
         let mut interest = if self.is_shown() { observer.interest() } else { Interest::default() };
-        if self.stream(StreamKind::Events).is_on() {
+        if self.changes.stream(StreamKind::Events).is_on() {
             (interest.events, interest.entries) = (observer.enabled_events(), true);
         }
-        interest.keys |= self.stream(StreamKind::Keys).is_on();
+        interest.keys |= self.changes.stream(StreamKind::Keys).is_on();
         interest
     }
 
@@ -66,8 +59,8 @@ impl Shard {
     /// must wait for, if any.
     pub(crate) fn report(&self, report: Report) -> Option<Gate> {
         if self.changes.observed.streams.iter().any(ChangeStream::is_on) {
-            self.stream(StreamKind::Events).record(|buffer| add_events(buffer, &report));
-            self.stream(StreamKind::Keys).record(|buffer| buffer.add(pack_keys(&report.steps)));
+            self.changes.stream(StreamKind::Events).record(|buffer| add_events(buffer, &report));
+            self.changes.stream(StreamKind::Keys).record(|buffer| buffer.add(pack_keys(&report.steps)));
             self.changes.observed.streams.iter().for_each(ChangeStream::maybe_stop);
             // A hidden replica has collected the changes only for its streams.
             self.is_shown().then_some(())?;
@@ -75,30 +68,6 @@ impl Shard {
         let is_news =
             report.events.len() + report.steps.len() + report.script_calls.len() > 0 || report.are_events_lost;
         self.changes.observed.observer.get().filter(|_| is_news)?.observe(report)
-    }
-
-    /// Reports that any key may have changed.
-    pub(crate) fn report_all_changed(&self) {
-        let steps = vec![KeyStep::AllChanged];
-        self.stream(StreamKind::Keys).record(|buffer| buffer.add(pack_keys(&steps)));
-        if let Some(observer) = self.changes.observed.observer.get() {
-            // Ignore the returned `Gate`, because there are no replies to delay.
-            let _ = observer.observe(Report { steps, ..Report::default() });
-        }
-    }
-
-    fn stream(&self, kind: StreamKind) -> &ChangeStream {
-        &self.changes.observed.streams[kind as usize]
-    }
-
-    /// Starts a change stream, or renews its lease. `seed` is a random number.
-    pub fn renew_stream(&self, kind: StreamKind, seed: u64) {
-        self.stream(kind).renew(seed, Instant::now());
-    }
-
-    /// The cursor from which a reader gets the changes that are at most this old; `None` if there are none.
-    pub fn rewind_stream(&self, kind: StreamKind, age: Duration) -> Option<StreamCursor> {
-        self.stream(kind).rewind(age)
     }
 
     /// Reads a change stream from `cursor` on, and waits for news until `until`. A reader without a cursor starts at the
@@ -109,15 +78,48 @@ impl Shard {
         cursor: Option<StreamCursor>,
         until: Instant,
     ) -> Option<StreamBatch> {
-        let mut grown = self.stream(kind).watch();
+        let mut grown = self.changes.stream(kind).watch();
         loop {
             // Read the index BEFORE the stream: apply reports the changes of an entry before it publishes the index.
-            let batch = self.stream(kind).read(cursor, self.applied.index())?;
+            let batch = self.changes.stream(kind).read(cursor, self.applied.index())?;
             if !batch.is_continued || !batch.changes.is_empty() || Instant::now() >= until {
                 return Some(batch);
             }
             drop(timeout_at(until, grown.changed()).await);
         }
+    }
+}
+
+impl ChangeOutputs {
+    /// Sets the Pub/Sub subscriber counts and the command names that scripts see while this replica leads. Call it before
+    /// clients are served; only the first call has an effect.
+    pub fn show_to_scripts(&self, subscribers: &Arc<NodeSubscribers>, renames: &Arc<commands::Renames>) {
+        self.observed.renames.get_or_init(|| Arc::clone(renames));
+        self.observed.subscribers.get_or_init(|| Arc::clone(subscribers));
+    }
+
+    /// Reports that any key may have changed.
+    pub(crate) fn report_all_changed(&self) {
+        let steps = vec![KeyStep::AllChanged];
+        self.stream(StreamKind::Keys).record(|buffer| buffer.add(pack_keys(&steps)));
+        if let Some(observer) = self.observed.observer.get() {
+            // Ignore the returned `Gate`, because there are no replies to delay.
+            let _ = observer.observe(Report { steps, ..Report::default() });
+        }
+    }
+
+    fn stream(&self, kind: StreamKind) -> &ChangeStream {
+        &self.observed.streams[kind as usize]
+    }
+
+    /// Starts a change stream, or renews its lease. `seed` is a random number.
+    pub fn renew_stream(&self, kind: StreamKind, seed: u64) {
+        self.stream(kind).renew(seed, Instant::now());
+    }
+
+    /// The cursor from which a reader gets the changes that are at most this old; `None` if there are none.
+    pub fn rewind_stream(&self, kind: StreamKind, age: Duration) -> Option<StreamCursor> {
+        self.stream(kind).rewind(age)
     }
 
     /// Whether the change stream of events is on.

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use resp::Reply;
 
-use super::{AWAIT_MAX_NS, HOLD_MAX_NS, OutstandingBatch, ServingState, Shard, UNCERTAIN_AFTER_NS};
+use super::{AWAIT_MAX_NS, Batches, HOLD_MAX_NS, OutstandingBatch, ServingState, Shard, UNCERTAIN_AFTER_NS};
 use crate::batch::Batch;
 use crate::refusals::WriteRefusal;
 
@@ -63,11 +63,6 @@ impl Shard {
         self.redirect_or_fail_blocked(now_ns);
     }
 
-    /// Whether a connection that found the open batch full should wait longer.
-    pub fn may_free_capacity(&self, now_ns: u64) -> bool {
-        !self.batches.open.lock().fault_timer.is_over(now_ns, 0, HOLD_MAX_NS)
-    }
-
     /// Answers all sealed batches with `-UNCERTAIN`, because this replica will not see their entries.
     pub(crate) fn abandon(&self) {
         let tickets: Vec<_> = self.batches.open.lock().tickets.drain(..).collect();
@@ -87,11 +82,25 @@ impl Shard {
     }
 
     pub(super) fn uncertain(&self, ticket: &OutstandingBatch) {
-        self.answer(ticket, |batch| {
+        self.batches.answer(ticket, |batch| {
             self.lose_blocked(batch);
             self.batches
                 .deliver(batch.failed(self.batches.io_threads(), |_, route, reply| route.write_uncertain(reply)));
         });
+    }
+
+    /// Sends the error `why` to the clients of a batch that certainly had no effect.
+    pub(super) fn refuse(&self, batch: &Batch, why: WriteRefusal) {
+        self.put_back_blocked(batch);
+        let refuse = |slot, route, reply: &mut Reply| self.role.write_not_applied(why, slot, route, reply);
+        self.batches.deliver(batch.failed(self.batches.io_threads(), refuse));
+    }
+}
+
+impl Batches {
+    /// Whether a connection that found the open batch full should wait longer.
+    pub fn may_free_capacity(&self, now_ns: u64) -> bool {
+        !self.open.lock().fault_timer.is_over(now_ns, 0, HOLD_MAX_NS)
     }
 
     /// Takes a sealed batch and calls `answer` to reply to its clients. Does nothing if the batch was already answered,
@@ -102,16 +111,9 @@ impl Shard {
         self.count_answered();
     }
 
-    /// Sends the error `why` to the clients of a batch that certainly had no effect.
-    pub(super) fn refuse(&self, batch: &Batch, why: WriteRefusal) {
-        self.put_back_blocked(batch);
-        let refuse = |slot, route, reply: &mut Reply| self.role.write_not_applied(why, slot, route, reply);
-        self.batches.deliver(batch.failed(self.batches.io_threads(), refuse));
-    }
-
     /// Records that a sealed batch is no longer outstanding: it has its replies, or is held to be proposed again.
     pub(super) fn count_answered(&self) {
-        let mut open = self.batches.open.lock();
+        let mut open = self.open.lock();
         open.unanswered -= 1;
         while open.tickets.front().is_some_and(|ticket| ticket.batch.lock().is_none()) {
             open.tickets.pop_front();
@@ -119,31 +121,31 @@ impl Shard {
         let due = open.is_due();
         drop(open);
         if due {
-            self.batches.due.notify_one();
+            self.due.notify_one();
         }
     }
 
     pub(super) fn landed(&self) {
-        let mut open = self.batches.open.lock();
+        let mut open = self.open.lock();
         open.in_flight -= 1;
         open.fault_timer.record_progress();
         let due = open.is_due();
         drop(open);
         if due {
-            self.batches.due.notify_one();
+            self.due.notify_one();
         }
     }
 
     /// Records that an entry's outcome is decided: it was rejected, applied or lost.
     pub(super) fn count_decided(&self, term: u64) {
-        let mut open = self.batches.open.lock();
+        let mut open = self.open.lock();
         if open.leadership == term {
             open.undecided -= 1;
         }
         let due = open.is_due();
         drop(open);
         if due {
-            self.batches.due.notify_one();
+            self.due.notify_one();
         }
     }
 
@@ -158,7 +160,7 @@ impl Shard {
     }
 
     pub(super) fn hold(&self, batch: Batch) {
-        let mut open = self.batches.open.lock();
+        let mut open = self.open.lock();
         // Keep `held` in the order in which the batches were first sealed. Batches come back in that order, except
         // those that apply found out of sequence. Batches that were never sealed come last.
         let position = |batch: &Batch| batch.ordinal.unwrap_or(u64::MAX);

@@ -8,7 +8,7 @@ use resp::{Arguments, Mark, Reply};
 
 use crate::exactly_once::marker::Marker;
 use crate::route::Route;
-use crate::shard::Shard;
+use crate::shard::{Limits, Shard};
 
 /// The placeholder for the reply to a command that has run. The audit log sees it, but the client is closed instead.
 pub const REPLY_DROPPED: &str = "UNCERTAIN the reply exceeds the limits of the client";
@@ -23,12 +23,6 @@ pub const REPLY_BYTES_MIN: usize = 4 << 20;
 const FREE_MEMORY_DIVISOR: u64 = 3;
 
 impl Shard {
-    /// How many bytes of replies the node's free memory allows.
-    pub fn reply_bytes_max(&self) -> usize {
-        let bytes = self.limits.headroom.reply_bytes() / FREE_MEMORY_DIVISOR;
-        usize::try_from(bytes).unwrap_or(usize::MAX).max(REPLY_BYTES_MIN)
-    }
-
     /// Whether a call pops elements for whose reply the node may lack the memory. The leader evaluates such a call, and
     /// refuses it rather than drop the elements.
     #[inline]
@@ -38,12 +32,20 @@ impl Shard {
         spec.is_write()
             && !spec.flags.contains(Flags::DENYOOM)
             && commands::pops_several(spec, arguments)
-            && self.used_bytes().saturating_mul(FACTOR) > self.reply_bytes_max() as u64
+            && self.used_bytes().saturating_mul(FACTOR) > self.limits.reply_bytes_max() as u64
+    }
+}
+
+impl Limits {
+    /// How many bytes of replies the node's free memory allows.
+    pub fn reply_bytes_max(&self) -> usize {
+        let bytes = self.headroom.reply_bytes() / FREE_MEMORY_DIVISOR;
+        usize::try_from(bytes).unwrap_or(usize::MAX).max(REPLY_BYTES_MIN)
     }
 
     /// How much memory the node's free memory allows one command for its work, such as sorting.
     pub fn working_bytes_max(&self) -> usize {
-        usize::try_from(self.limits.headroom.reply_bytes() / 2).unwrap_or(usize::MAX).max(2 * REPLY_BYTES_MIN)
+        usize::try_from(self.headroom.reply_bytes() / 2).unwrap_or(usize::MAX).max(2 * REPLY_BYTES_MIN)
     }
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::open::PendingBatches;
-use super::{BatchOwner, OutstandingBatch, ServingState, Shard};
+use super::{BatchOwner, Batches, ChangeOutputs, OutstandingBatch, ServingState, Shard};
 use crate::batch::Batch;
 use crate::entry::{CORRECTIONS_FORMAT, EFFECTS_FORMAT, EVICTION_SEED, SEMANTICS_FORMAT, TRANSACTIONS_FORMAT};
 use crate::scripts::ScriptInputs;
@@ -96,7 +96,7 @@ impl Shard {
         let seed = if batch.evicts() { EVICTION_SEED } else { context.seed };
         let evaluation = self.evaluation_of(&batch);
         let needs_trailer = batch.needs_trailer() && evaluation != Some(EvaluationKind::Effects);
-        let trailer = needs_trailer.then(|| self.script_inputs(&mut open, context.wall_us));
+        let trailer = needs_trailer.then(|| self.changes.script_inputs(&mut open, context.wall_us));
         let payload = batch.seal(open.last_now_ms, seed, open.next_sequence, trailer.as_deref());
         if batch.first_sealed_ns == 0 {
             batch.first_sealed_ns = context.now_ns;
@@ -133,33 +133,6 @@ impl Shard {
         }
     }
 
-    /// Builds the trailer of the next entry with scripts: the time and the subscriber counts that the scripts will see.
-    fn script_inputs(&self, open: &mut PendingBatches, wall_us: u64) -> Vec<u8> {
-        let first_us = open.last_now_ms.saturating_mul(1000);
-        let time_us = wall_us.clamp(first_us, first_us.saturating_add(999));
-        let subscribers = self.changes.observed.subscribers.get().cloned().unwrap_or_default();
-        let (trailer, version) = ScriptInputs::trailer(time_us, &subscribers, open.subscribers_version);
-        open.subscribers_version = version;
-        trailer
-    }
-
-    /// Ensures that new entries get a timestamp of at least `log_clock_ms`.
-    pub(crate) fn raise_clock(&self, log_clock_ms: u64) {
-        let mut open = self.batches.open.lock();
-        open.last_now_ms = open.last_now_ms.max(log_clock_ms);
-    }
-
-    /// Records whether this replica is the only voter.
-    pub(crate) fn set_alone(&self, is_alone: bool) {
-        self.batches.open.lock().is_alone = is_alone;
-    }
-
-    /// Lets rejected batches be sealed again. Called on the sealer's timer, so that a leader without a majority retries
-    /// periodically instead of continuously.
-    pub(crate) fn retry(&self) {
-        self.batches.open.lock().is_rejected = false;
-    }
-
     /// Sets a monotonic time from which on a leader's reads and writes wait for the next call. The caller keeps moving
     /// it, so that a process that was stopped serves nothing before the caller has run again.
     pub fn serve_until(&self, deadline_ns: Option<u64>) {
@@ -173,10 +146,41 @@ impl Shard {
     pub fn is_past_deadline(&self, now_ns: u64) -> bool {
         (1..=now_ns).contains(&self.health.deadline_ns.load(Ordering::Relaxed))
     }
+}
+
+impl ChangeOutputs {
+    /// Builds the trailer of the next entry with scripts: the time and the subscriber counts that the scripts will see.
+    fn script_inputs(&self, open: &mut PendingBatches, wall_us: u64) -> Vec<u8> {
+        let first_us = open.last_now_ms.saturating_mul(1000);
+        let time_us = wall_us.clamp(first_us, first_us.saturating_add(999));
+        let subscribers = self.observed.subscribers.get().cloned().unwrap_or_default();
+        let (trailer, version) = ScriptInputs::trailer(time_us, &subscribers, open.subscribers_version);
+        open.subscribers_version = version;
+        trailer
+    }
+}
+
+impl Batches {
+    /// Ensures that new entries get a timestamp of at least `log_clock_ms`.
+    pub(crate) fn raise_clock(&self, log_clock_ms: u64) {
+        let mut open = self.open.lock();
+        open.last_now_ms = open.last_now_ms.max(log_clock_ms);
+    }
+
+    /// Records whether this replica is the only voter.
+    pub(crate) fn set_alone(&self, is_alone: bool) {
+        self.open.lock().is_alone = is_alone;
+    }
+
+    /// Lets rejected batches be sealed again. Called on the sealer's timer, so that a leader without a majority retries
+    /// periodically instead of continuously.
+    pub(crate) fn retry(&self) {
+        self.open.lock().is_rejected = false;
+    }
 
     /// Pauses or resumes sealing, for a leader transfer or a shutdown.
     pub fn pause(&self, paused: bool) {
-        self.batches.open.lock().paused = paused;
-        self.batches.due.notify_one();
+        self.open.lock().paused = paused;
+        self.due.notify_one();
     }
 }

@@ -8,7 +8,7 @@ use raft::Clock;
 use resp::ArgumentRanges;
 use slot::SlotSet;
 
-use super::{COMMAND_BYTES_MAX, Shard};
+use super::{Batches, COMMAND_BYTES_MAX, Limits, Shard};
 use crate::batch::Batch;
 use crate::entry::Shortage;
 use crate::slot_migration::export::{Chunk, FrozenKeys};
@@ -61,12 +61,6 @@ impl Drop for ClosingSlots {
 }
 
 impl Shard {
-    /// Proposes the slots that the shard serves, and the outcomes of its migrations. Returns false if too many
-    /// migration steps already wait to be sealed.
-    pub fn propose_slots(&self, next: &SlotAssignment, now_ns: u64) -> bool {
-        self.propose_step(Batch::of_step(&[], &next.to_words(), 0, now_ns))
-    }
-
     /// Makes later commands on these slots wait until the returned guard is dropped.
     pub fn begin_closing(self: &Arc<Self>, slots: &SlotSet) -> ClosingSlots {
         // Do this under the open batch's lock, so that every command that is added later sees that it must wait.
@@ -75,27 +69,30 @@ impl Shard {
         ClosingSlots { shard: Arc::clone(self), slots: slots.clone() }
     }
 
-    /// Why these keys do not fit into an entry, into memory or onto the disk; `None` if they fit.
-    pub fn lacks_capacity_for(&self, import: &KeysImport) -> Option<&'static str> {
-        match import.keys.len() {
-            0 => None,
-            // Such keys come from this node itself, if it leads both shards. No follower could receive their entry.
-            bytes if bytes > COMMAND_BYTES_MAX => Some(KEY_TOO_LARGE),
-            bytes if !self.limits.memory.can_hold(bytes as u64) => Some(OVER_MAXMEMORY),
-            bytes if bytes as u64 > self.limits.headroom.free_bytes() => Some(OVER_HEADROOM),
-            bytes => (!self.limits.disk.has_space(bytes)).then_some(DISK_FULL),
-        }
+    /// Takes a point-in-time view of the data. Returns `None` while a slow command holds the data lock.
+    pub fn freeze(&self) -> Option<FrozenKeys> {
+        self.data.try_read().map(|data| FrozenKeys::new(data.freeze()))
     }
 
-    /// Why a whole migration does not fit into memory or onto the disk; `None` if it fits. `bytes` is the memory that
-    /// its keys use.
-    pub fn lacks_capacity_for_migration(&self, bytes: u64) -> Option<&'static str> {
-        match bytes {
-            0 => None,
-            _ if !self.limits.memory.can_hold(bytes) => Some(OVER_MAXMEMORY),
-            _ if bytes > self.limits.headroom.free_bytes() => Some(OVER_HEADROOM),
-            _ => (self.limits.disk.data_growth_bytes.load(Ordering::Relaxed) <= bytes).then_some(DISK_FULL),
+    /// Waits until the data fulfils a condition.
+    pub async fn until(&self, holds: impl Fn(&Data) -> bool) {
+        loop {
+            let advanced = self.applied.advanced();
+            tokio::pin!(advanced);
+            advanced.as_mut().enable();
+            if holds(&*self.data.read().await) {
+                return;
+            }
+            advanced.await;
         }
+    }
+}
+
+impl Batches {
+    /// Proposes the slots that the shard serves, and the outcomes of its migrations. Returns false if too many
+    /// migration steps already wait to be sealed.
+    pub fn propose_slots(&self, next: &SlotAssignment, now_ns: u64) -> bool {
+        self.propose_step(Batch::of_step(&[], &next.to_words(), 0, now_ns))
     }
 
     /// Proposes a chunk of importing keys. Returns false if too many migration steps already wait to be sealed.
@@ -116,31 +113,38 @@ impl Shard {
     }
 
     fn propose_step(&self, step: Batch) -> bool {
-        let mut open = self.batches.open.lock();
+        let mut open = self.open.lock();
         let has_capacity = open.steps.len() < STEPS_MAX;
         if has_capacity {
             open.steps.push_back((step, false));
         }
         drop(open);
-        self.batches.due.notify_one();
+        self.due.notify_one();
         has_capacity
     }
+}
 
-    /// Takes a point-in-time view of the data. Returns `None` while a slow command holds the data lock.
-    pub fn freeze(&self) -> Option<FrozenKeys> {
-        self.data.try_read().map(|data| FrozenKeys::new(data.freeze()))
+impl Limits {
+    /// Why these keys do not fit into an entry, into memory or onto the disk; `None` if they fit.
+    pub fn lacks_capacity_for(&self, import: &KeysImport) -> Option<&'static str> {
+        match import.keys.len() {
+            0 => None,
+            // Such keys come from this node itself, if it leads both shards. No follower could receive their entry.
+            bytes if bytes > COMMAND_BYTES_MAX => Some(KEY_TOO_LARGE),
+            bytes if !self.memory.can_hold(bytes as u64) => Some(OVER_MAXMEMORY),
+            bytes if bytes as u64 > self.headroom.free_bytes() => Some(OVER_HEADROOM),
+            bytes => (!self.disk.has_space(bytes)).then_some(DISK_FULL),
+        }
     }
 
-    /// Waits until the data fulfils a condition.
-    pub async fn until(&self, holds: impl Fn(&Data) -> bool) {
-        loop {
-            let advanced = self.applied.advanced();
-            tokio::pin!(advanced);
-            advanced.as_mut().enable();
-            if holds(&*self.data.read().await) {
-                return;
-            }
-            advanced.await;
+    /// Why a whole migration does not fit into memory or onto the disk; `None` if it fits. `bytes` is the memory that
+    /// its keys use.
+    pub fn lacks_capacity_for_migration(&self, bytes: u64) -> Option<&'static str> {
+        match bytes {
+            0 => None,
+            _ if !self.memory.can_hold(bytes) => Some(OVER_MAXMEMORY),
+            _ if bytes > self.headroom.free_bytes() => Some(OVER_HEADROOM),
+            _ => (self.disk.data_growth_bytes.load(Ordering::Relaxed) <= bytes).then_some(DISK_FULL),
         }
     }
 }

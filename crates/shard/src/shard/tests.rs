@@ -48,7 +48,7 @@ fn a_rejected_batch_is_not_sealed_again_before_a_tick() {
     let sealed = shard.seal(context()).unwrap();
     sealed.owner.rejected(Rejection::NoLease);
     assert!(shard.seal(context()).is_none(), "asking without a pause would never end");
-    shard.retry();
+    shard.batches.retry();
     assert!(shard.seal(context()).is_some());
 }
 
@@ -72,7 +72,7 @@ fn a_rejected_batch_is_sealed_again_when_the_standing_changes() {
 #[test]
 fn what_waits_while_a_hidden_replica_leads_is_redirected_after_the_leader_transfer() {
     let (shard, is_known) = leading_shard_of_a_cluster();
-    shard.pause(true);
+    shard.batches.pause(true);
     add_write(&shard);
     shard.set_serving_state(ServingState::Leaderless);
     // This command came just after the leadership had ended.
@@ -93,7 +93,7 @@ fn what_waits_while_a_hidden_replica_leads_is_redirected_after_the_leader_transf
 #[test]
 fn what_waits_for_a_hidden_replica_in_vain_is_told_that_nobody_serves_it() {
     let (shard, _) = leading_shard_of_a_cluster();
-    shard.pause(true);
+    shard.batches.pause(true);
     add_write(&shard);
     shard.set_serving_state(ServingState::Awaiting);
     shard.give_up_overdue(1, false);
@@ -158,7 +158,7 @@ fn a_small_batch_waits_for_the_answers_to_the_one_before_it() {
 #[test]
 fn an_only_voter_overlaps_only_batches_that_are_half_full() {
     let (shard, _) = shard_with_history();
-    shard.set_alone(true);
+    shard.batches.set_alone(true);
     let _first = seal_large(&shard);
     while shard.batches.open.lock().batch.bytes() < crate::op::BATCH_BYTES_MAX / 2 {
         assert!(shard.seal(context()).is_none());
@@ -175,7 +175,7 @@ fn rejected_batches_keep_the_order_of_their_first_sealing() {
     one.owner.rejected(Rejection::NoLease);
     three.owner.rejected(Rejection::NoLease);
     add_write(&shard);
-    shard.retry();
+    shard.batches.retry();
     assert!(shard.seal(context()).is_none(), "while one is on its way nothing can be sealed behind it");
     assert_eq!(apply(&shard, two, &mut last), None);
     let again: Vec<_> = (0..4)
@@ -212,7 +212,7 @@ fn while_the_log_moves_clients_wait_however_slow_it_is() {
         for second in 0..50 {
             shard.give_up_overdue((round * 50 + second) * second_ns, true);
         }
-        assert!(shard.may_free_capacity((round + 1) * 50 * second_ns));
+        assert!(shard.batches.may_free_capacity((round + 1) * 50 * second_ns));
         assert_eq!(apply(&shard, sealed, &mut last), Some(2 + 2 * round));
         let sealed = shard.seal(SealContext { now_ns: (round + 1) * 50 * second_ns, ..context() }).unwrap();
         assert_eq!(apply(&shard, sealed, &mut last), Some(3 + 2 * round));
@@ -231,7 +231,7 @@ fn a_log_that_stands_still_is_an_error_after_a_minute() {
     };
     assert_eq!((0..=620).map(|tenth| check(100 * tenth)).collect::<String>(), "");
     assert_eq!(check(62_200), format!("-{STALLED}\r\n"), "it was never proposed");
-    assert!(!shard.may_free_capacity(62_200 * 1_000_000));
+    assert!(!shard.batches.may_free_capacity(62_200 * 1_000_000));
     assert_eq!(check(65_200), format!("-{UNCERTAIN}\r\n").repeat(LARGE_BATCH_COMMANDS));
     drop(sealed);
 }
@@ -409,7 +409,7 @@ fn a_blocked_command_whose_entry_is_rejected_keeps_its_position() {
     shard.give_up_overdue(2 + HOLD_MAX_NS, false);
     assert_eq!(shard.batches.inboxes[0].take(), format!("-{NOREPLICAS}\r\n"));
     // The blocked command is retried, because there may already be an element for it.
-    shard.retry();
+    shard.batches.retry();
     let again = shard.seal(context()).unwrap();
     assert_eq!(shard.unblock(ROUTE.client, crate::blocked::UnblockReason::Error), UnblockOutcome::NotYet);
     drop(again);
@@ -420,7 +420,7 @@ fn a_blocked_command_whose_entry_is_rejected_keeps_its_position() {
 #[test]
 fn subscribers_are_sent_whole_unless_the_previous_entry_counts() {
     let (shard, subscribers) = (shard_with_history().0, Arc::new(crate::NodeSubscribers::default()));
-    shard.show_to_scripts(&subscribers, &Arc::default());
+    shard.changes.show_to_scripts(&subscribers, &Arc::default());
     shard.formats.allow(crate::SEMANTICS_FORMAT);
     subscribers.add(commands::Subscribed::Channel, b"news");
     let add_scripts = || {
@@ -449,7 +449,7 @@ fn subscribers_are_sent_whole_unless_the_previous_entry_counts() {
     let second = seal_after_dry_run();
     assert_eq!(receivers(&second), 0);
     second.owner.rejected(Rejection::NoLease);
-    shard.retry();
+    shard.batches.retry();
     let again = shard.seal(context()).unwrap();
     assert_eq!((receivers(&again), again.payload.len()), (1, bytes));
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use commands::Spec;
 use parking_lot::Mutex;
 
-use super::Shard;
+use super::{Batches, Shard};
 use crate::staged::Staged;
 use crate::transaction::KeySet;
 use crate::transaction::codec::Field;
@@ -53,16 +53,6 @@ impl LocalTransactions {
 }
 
 impl Shard {
-    /// Stages a step, and ensures that the time of its entry is not before `after_ms`.
-    pub fn stage_step(&self, step: &LogStep, after_ms: u64, staged: &mut Staged) {
-        let of_part = match step {
-            LogStep::Prepare { part, .. } | LogStep::Commit { part, .. } => part.time_ms,
-            LogStep::Finish { .. } | LogStep::Forget(_) | LogStep::CacheScript(_) => 0,
-        };
-        self.raise_clock(after_ms.max(of_part));
-        staged.step(&step.encode());
-    }
-
     /// Waits until the writes that were accepted so far are applied. A new reservation calls this, because those writes
     /// would invalidate its keys. After a timeout it gives up, and validation decides.
     pub async fn drain_writes(&self) {
@@ -86,7 +76,7 @@ impl Shard {
     /// the keyspace stays as the transaction has read it. Call this when the reservation is granted.
     pub fn stop_clock(&self, wall_ms: u64) -> u64 {
         let before_expiry_ms = self.applied.next_expiry_ms().saturating_sub(1);
-        self.raise_clock(wall_ms.min(before_expiry_ms));
+        self.batches.raise_clock(wall_ms.min(before_expiry_ms));
         self.batches.open.lock().last_now_ms
     }
 
@@ -103,5 +93,17 @@ impl Shard {
             staged.visit_keys(&self.applied.modules().1, &mut |key| keys.insert(key));
             keys
         })
+    }
+}
+
+impl Batches {
+    /// Stages a step, and ensures that the time of its entry is not before `after_ms`.
+    pub fn stage_step(&self, step: &LogStep, after_ms: u64, staged: &mut Staged) {
+        let of_part = match step {
+            LogStep::Prepare { part, .. } | LogStep::Commit { part, .. } => part.time_ms,
+            LogStep::Finish { .. } | LogStep::Forget(_) | LogStep::CacheScript(_) => 0,
+        };
+        self.raise_clock(after_ms.max(of_part));
+        staged.step(&step.encode());
     }
 }

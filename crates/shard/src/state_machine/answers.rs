@@ -20,7 +20,7 @@ impl Answers {
     pub(super) fn begin(&self, shard: &Shard, protocol: Protocol, pops: bool) -> Reply {
         let mut reply = Reply::new(protocol);
         let bytes_min = if pops { REPLY_BYTES_MIN } else { SHORT_REPLY_BYTES };
-        reply.set_limit(shard.reply_bytes_max().saturating_sub(self.bytes).max(bytes_min));
+        reply.set_limit(shard.limits.reply_bytes_max().saturating_sub(self.bytes).max(bytes_min));
         reply
     }
 

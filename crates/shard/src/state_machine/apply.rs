@@ -209,7 +209,7 @@ impl Apply {
         }
         self.shard.data.replace(data);
         self.shard.renew_interest();
-        self.shard.report_all_changed();
+        self.shard.changes.report_all_changed();
         self.publish();
         if self.shard.blocked.is_any() {
             let (shard, clock, reclaim) = (Arc::clone(&self.shard), self.clock.clone(), self.reclaim.clone());
@@ -246,7 +246,7 @@ impl Apply {
         // Report the changes to the observer BEFORE anybody learns that the entries are applied.
         let gate = shard.report(report);
         // Call this AFTER the data is unlocked, because it locks the open batch.
-        shard.make_due(due);
+        shard.batches.make_due(due);
         self.publish();
         answers.put_into(&mut self.deliveries);
         let index = self.applied_index;

@@ -39,7 +39,7 @@ impl Apply {
         let mut ranges = ArgumentRanges::default();
         let mut reply = Reply::new(protocol);
         let start = reply.mark();
-        reply.set_limit(self.shard.reply_bytes_max());
+        reply.set_limit(self.shard.limits.reply_bytes_max());
         let arguments = resp::parse_stored(&raw, &mut ranges).expect("it was a command that decoded");
         let spec = commands::resolve(arguments).expect("it was resolved before");
         let data = self.shard.data.blocking().read();
@@ -72,7 +72,7 @@ impl Apply {
             }
         }
         drop(data);
-        self.shard.deliver_to(route, delivery);
+        self.shard.batches.deliver_to(route, delivery);
     }
 }
 

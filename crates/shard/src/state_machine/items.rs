@@ -53,7 +53,7 @@ pub(super) fn run_with_replies(
     run_launched(turn, reader, position, &mut ops)?;
     for run in &batch.runs {
         let built_bytes = deliveries.iter().map(|delivery| delivery.bytes.len()).sum();
-        let free_bytes = turn.shard.reply_bytes_max().saturating_sub(built_bytes).max(REPLY_BYTES_MIN);
+        let free_bytes = turn.shard.limits.reply_bytes_max().saturating_sub(built_bytes).max(REPLY_BYTES_MIN);
         let delivery = &mut deliveries[usize::from(run.route.io)];
         let mut reply = Reply::over(std::mem::take(&mut delivery.bytes), run.protocol);
         (turn.client, turn.no_touch, turn.is_tracked) = (Some(run.route.client), run.no_touch, run.is_tracked);
@@ -357,7 +357,7 @@ fn run_read(turn: &mut Turn<'_>, ranges: &mut ArgumentRanges, raw: &[u8], databa
     let arguments = resp::parse_stored(raw, ranges).expect("a piggybacked read was decoded before");
     let mut context = Context::of_entry(usize::from(database), turn.data.clock_ms(), seed);
     context.no_touch = turn.no_touch;
-    context.working_bytes_max = turn.shard.working_bytes_max();
+    context.working_bytes_max = turn.shard.limits.working_bytes_max();
     let spec = commands::resolve(arguments).expect("a piggybacked read was resolved before");
     if !turn.data.fence.admits(spec, arguments) {
         return turn.write_not_served(slot_of(spec, arguments), reply);

@@ -184,24 +184,24 @@ async fn set(node: &ControlPlane, call: &Call) -> Result<Vec<GroupId>, NotDone> 
 async fn rewrite(node: &ControlPlane) -> Result<(), NotDone> {
     let config = node.config.clone();
     let rewritten = in_background(node, move || config.rewrite_file()).await;
-    rewritten.unwrap_or_else(|why| Err(ConfigError::NotRewritten(why))).map_err(|why| refused(&why))
+    rewritten.unwrap_or_else(|why| Err(ConfigError::NotRewritten(why.to_string()))).map_err(|why| refused(&why))
 }
 
 /// Runs work that syncs a file on a background thread.
 async fn in_background<T: Send + 'static>(
     node: &ControlPlane,
     work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, String> {
+) -> Result<T, NotDone> {
     let (sender, done) = oneshot::channel();
     let working = async move { drop(sender.send(work())) };
     node.resources.workers.reclaim.submit(Box::new(move || Box::pin(working))).map_err(|why| why.to_string())?;
-    done.await.map_err(|why| why.to_string())
+    done.await.map_err(|why| why.to_string().into())
 }
 
 /// Proposes settings to the shards that this node leads, unless they have them.
 fn propose(node: &ControlPlane, replicas: impl Iterator<Item = Arc<Replica>>, pairs: &[(&'static str, String)]) {
     for replica in replicas.filter(|replica| !node.propagation.applied_settings.has(replica, pairs)) {
-        replica.shard.propose_settings(pairs, node.clock.monotonic_ns());
+        replica.shard.batches.propose_settings(pairs, node.clock.monotonic_ns());
     }
 }
 

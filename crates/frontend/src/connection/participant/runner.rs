@@ -47,10 +47,10 @@ impl Runner {
         let mut replies = node.stats.memory.new_reply(Protocol::Resp2);
         // The claim refuses replies above half of this limit, so stop building them there. With ample memory, keep the
         // whole limit: a huge read then gets the error for replies above 1 GB.
-        let bytes_max = shard.reply_bytes_max();
+        let bytes_max = shard.limits.reply_bytes_max();
         let is_ample = bytes_max > shard::COMMAND_BYTES_MAX;
         replies.set_limit(if is_ample { bytes_max } else { (bytes_max / 2).max(REPLY_BYTES_MIN) });
-        workspace.working_bytes_max = shard.working_bytes_max();
+        workspace.working_bytes_max = shard.limits.working_bytes_max();
         Self {
             workspace,
             replies,
@@ -116,7 +116,7 @@ impl Runner {
                 bytes_max = bytes_max.max(self.value_bytes(operation.database, spec, arguments));
             }
         }
-        let share_bytes = self.shard.reply_bytes_max() / THREADS_MAX as usize;
+        let share_bytes = self.shard.limits.reply_bytes_max() / THREADS_MAX as usize;
         u32::try_from(bytes_max.div_ceil(share_bytes)).unwrap_or(u32::MAX).clamp(1, THREADS_MAX)
     }
 

@@ -42,7 +42,7 @@ pub(crate) fn disk_space_refusal(replica: &Replica, spec: &Spec, command_bytes: 
 
 /// Whether a script has kept the shard's writes waiting for longer than `busy-reply-threshold`.
 pub(crate) fn is_busy_for_long(node: &Service, replica: &Replica) -> bool {
-    let evaluated_since_ns = || replica.shard.evaluated_script().map(|script| script.since_ns);
+    let evaluated_since_ns = || replica.shard.batches.evaluated_script().map(|script| script.since_ns);
     replica.shard.data.slow_script_since_ns().or_else(evaluated_since_ns).is_some_and(|since_ns| {
         let threshold_ns = node.config.current().busy_reply_threshold_ms.saturating_mul(1_000_000);
         threshold_ns > 0 && node.clock.monotonic_ns().saturating_sub(since_ns) > threshold_ns
@@ -52,5 +52,5 @@ pub(crate) fn is_busy_for_long(node: &Service, replica: &Replica) -> bool {
 /// Whether the shard has been evaluating one script for so long that it may never end.
 pub(crate) fn is_behind_script(node: &Service, replica: &Replica) -> bool {
     const LONG_NS: u64 = 100_000_000;
-    replica.shard.evaluated_script().is_some_and(|script| node.clock.monotonic_ns() > script.since_ns + LONG_NS)
+    replica.shard.batches.evaluated_script().is_some_and(|script| node.clock.monotonic_ns() > script.since_ns + LONG_NS)
 }

@@ -293,5 +293,5 @@ fn a_last_chunk_with_a_damaged_key_never_looks_imported() {
 fn keys_that_fit_into_no_entry_are_refused() {
     let (target, _work) = Side::new();
     let import = only_chunk(Chunk { bytes: vec![0; crate::COMMAND_BYTES_MAX + 1], count: 1 });
-    assert!(target.shard.lacks_capacity_for(&import).is_some_and(|why| why.contains("600mb")));
+    assert!(target.shard.limits.lacks_capacity_for(&import).is_some_and(|why| why.contains("600mb")));
 }
