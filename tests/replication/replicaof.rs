@@ -383,3 +383,20 @@ fn swap_late(arguments: &[&str]) -> (Value, String) {
     wait_for("the last write", || (here.run("EXISTS last") == Value::Integer(1)).then_some(()));
     (here.run("GET kept"), server.info("cairn_inexact_keys"))
 }
+
+#[test]
+fn a_link_that_stays_down_shows_its_age_and_a_backup_warns_of_it() {
+    let (server, backups) = (Server::start(&[]), Directory::new());
+    let warns = || {
+        let (code, out, err) =
+            Admin::offline().run(&format!("backup {} --from {}", backups.path().display(), address(server.port)));
+        assert_eq!(code, 0, "{out}{err}");
+        (out + &err).contains("is a replica without a link to its master")
+    };
+    assert!(!warns());
+    fill(&mut server.client(), &[&format!("REPLICAOF 127.0.0.1 {}", free_port())]);
+    wait_for("several attempts", || {
+        server.info("master_link_down_since_seconds").parse().ok().filter(|age: &i64| *age >= 3)
+    });
+    assert!(warns());
+}

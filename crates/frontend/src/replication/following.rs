@@ -43,7 +43,7 @@ pub(crate) struct Progress {
     pub(crate) is_up: bool,
     /// Set while an RDB file is arriving: its size in bytes, if known, and the bytes received so far.
     pub(crate) copying: Option<(Option<u64>, u64)>,
-    /// When data last arrived, or the link broke, by the wall clock.
+    /// When the stream last had data, or the link broke, by the wall clock.
     pub(crate) changed_ms: u64,
     /// The replication offset that the shard has reached in the source's stream.
     pub(crate) offset: u64,

@@ -238,7 +238,10 @@ impl Service {
                 outcome = self.follow_once(source) => outcome,
             };
             source.update_progress(|progress| {
-                (progress.is_up, progress.copying, progress.changed_ms) = (false, None, self.clock.wall_ms());
+                progress.copying = None;
+                if std::mem::take(&mut progress.is_up) {
+                    progress.changed_ms = self.clock.wall_ms();
+                }
             });
             match outcome {
                 Ok(()) | Err(SyncError::Over) => return,

@@ -20,7 +20,7 @@ use resp::ArgumentRanges;
 use shard::{DEMOTED, ImportStopped, Stage};
 
 use crate::persistence::loader::Loader;
-use crate::replication::following::{SCHEME, Source, address_of};
+use crate::replication::following::{Progress, SCHEME, Source, address_of};
 use crate::replication::partial_writes;
 use crate::replication::source_link::{Hello, Login, SILENT_MAX, SourceLink};
 use crate::replication::source_pubsub::SourceMessages;
@@ -113,7 +113,10 @@ impl Service {
             loader.follow(&id, offset, database).await?;
             loader.applied().await?;
         }
-        source.update_progress(|progress| (progress.is_up, progress.copying, progress.offset) = (true, None, offset));
+        let changed_ms = self.clock.wall_ms();
+        source.update_progress(|progress| {
+            *progress = Progress { is_up: true, copying: None, offset, changed_ms, ..*progress }
+        });
         let ended = tokio::select! {
             biased;
             ended = self.stream(&mut link, loader, source, &id, (offset, database), other_defaults) => ended,
@@ -221,9 +224,7 @@ impl Service {
             let bytes = link.take(total.map(|total| total - pushed)).await?;
             pushed += bytes.len() as u64;
             reader.push(&bytes);
-            source.update_progress(|progress| {
-                (progress.copying, progress.changed_ms) = (Some((total, pushed)), self.clock.wall_ms());
-            });
+            source.update_progress(|progress| progress.copying = Some((total, pushed)));
         }
         let end = pushed - reader.behind().len() as u64;
         if let Some(total) = total.filter(|total| *total != end) {

@@ -467,6 +467,21 @@ impl<'a> Source<'a> {
         }
     }
 
+    /// A warning if the server follows Redis or Valkey and has lost that link. HELLO needs no permission, so the user of
+    /// an ordinary backup needs none for INFO.
+    pub(super) fn stale_follower(&mut self) -> Option<String> {
+        let [shard] = &self.listed[..] else { return None };
+        let address = self.leaders.get(&shard.id)?.clone();
+        let hello = self.call(&address, &[b"HELLO", b"2"]).ok()?;
+        hello.as_array()?.iter().find(|field| field.as_bytes() == Some(b"replica"))?;
+        let state = match self.call(&address, &[b"INFO", b"replication"]) {
+            Ok(info) if String::from_utf8_lossy(info.as_bytes()?).contains("master_link_status:up") => return None,
+            Ok(_) => "without a link to its master",
+            Err(_) => "whose INFO cannot be read",
+        };
+        Some(format!("WARNING: {address} is a replica {state}, so the backup may lack writes of its master"))
+    }
+
     fn call(&mut self, address: &str, words: &[&[u8]]) -> Result<import::Value, Failure> {
         if !self.links.contains_key(address) {
             let link = self.endpoint.open(address)?;

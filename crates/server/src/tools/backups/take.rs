@@ -53,8 +53,14 @@ pub(crate) fn take(arguments: &BackupArguments, from: Endpoint, terminal: &Termi
     let mut running = OpenBackup::begin_with_retries(&mut source, directory)
         .map_err(|why| why.into_error().context("the backup was not finished"))?;
     let uploads = store.map(|store| Uploads::new(store, keep.clone(), &running.saved, terminal));
-    let mut job =
-        BackupJob { source, uploads, of_source: ErrorReporter::default(), of_store: ErrorReporter::default() };
+    let mut job = BackupJob {
+        source,
+        uploads,
+        of_source: ErrorReporter::default(),
+        of_store: ErrorReporter::default(),
+        of_master: ErrorReporter::default(),
+    };
+    job.check_master();
     loop {
         warn_of_unrelated_source(&running.saved, &Catalog::open(directory)?, terminal);
         if let Some(keep) = &keep {
@@ -105,6 +111,8 @@ struct BackupJob<'a> {
     uploads: Option<Uploads<'a>>,
     of_source: ErrorReporter,
     of_store: ErrorReporter,
+    /// For the Redis that the source follows.
+    of_master: ErrorReporter,
 }
 
 impl BackupJob<'_> {
@@ -121,7 +129,12 @@ impl BackupJob<'_> {
             terminal.pause(FOLLOW_EVERY);
             let is_last = terminal.is_interrupted();
             match running.catch_up(&mut self.source) {
-                Ok(()) => self.of_source.record(None, terminal),
+                Ok(()) => {
+                    self.of_source.record(None, terminal);
+                    if round == 0 {
+                        self.check_master();
+                    }
+                }
                 Err(CopyError::Outdated(why)) => break why,
                 Err(why) => self.retry_after(why)?,
             }
@@ -167,6 +180,10 @@ impl BackupJob<'_> {
             Some(uploads) => uploads.send(saved),
             None => self.source.report_complete(saved.manifest.reaches_ms),
         }
+    }
+
+    fn check_master(&mut self) {
+        self.of_master.record(self.source.stale_follower(), self.source.terminal);
     }
 
     fn check_upload(&mut self) {
