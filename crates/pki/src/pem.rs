@@ -80,6 +80,14 @@ pub(crate) fn sections(file: &[u8]) -> Result<Vec<Section>, Flaw> {
     Ok(found)
 }
 
+/// The first line that [`sections`] skips although it may hold data: DER, or a BEGIN that does not stand alone.
+pub(crate) fn skipped_data(file: &[u8]) -> Option<usize> {
+    let is_begin = |line: &str| line.starts_with("-----BEGIN ") && line.ends_with("-----") && !line.contains("-END ");
+    // The tag of an object identifier is in all DER, and a zero in all UTF-16.
+    let has_data = |line: &str| line.contains(['\x06', '\0']) || line.contains("-BEGIN ") && !is_begin(line);
+    Some(text(file).ok()?.lines().map(str::trim).position(has_data)? + 1)
+}
+
 /// Decodes the file as text, in any of the supported encodings.
 fn text(file: &[u8]) -> Result<String, Flaw> {
     let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {

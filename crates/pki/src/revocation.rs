@@ -44,6 +44,12 @@ impl Revocations {
         if lists.is_empty() {
             return Err(about(path, "there is no revocation list in it"));
         }
+        if let Some(line) = pem::skipped_data(&bytes) {
+            return Err(format!(
+                "{}: this is not PEM. Convert each list with `openssl crl -in FILE`, and join the results",
+                place(path, line)
+            ));
+        }
         for list in lists {
             revocations.add(&list.bytes).map_err(|why| format!("{}: the list {why}", at(Some(list.line))))?;
         }

@@ -161,7 +161,7 @@ fn of_tls_files(node: &Service) -> Option<Problem> {
     let (text, advice) = match status.as_str() {
         "err" => ("could not start again, because its TLS files do not load", "repair the file that its log names"),
         "untrusted" if !node.control.stands_alone() => (
-            "could not reconnect to other nodes, because none of its CAs has signed its certificate",
+            "could not reconnect to other nodes, because none of its CAs has signed its certificate, or that is revoked",
             "correct tls-ca-cert-file or tls-cert-file there",
         ),
         _ => return None,

@@ -149,3 +149,24 @@ fn name_constraints_apply_to_common_names_and_from_every_listed_ca() {
         }
     }
 }
+
+#[test]
+#[ignore = "needs OpenSSL"]
+fn no_list_in_a_joined_file_is_skipped() {
+    let files = Directory::new("joined");
+    files.authority("root", "", CA, 9);
+    files.authority("client", "root", "basicConstraints=CA:FALSE", 9);
+    files.revoke("root", "client");
+    files
+        .shell("openssl crl -in root.crl -outform DER -out der; openssl crl -in root.crl -text -out text; echo > line");
+    files.shell("printf '\\357\\273\\277' > mark");
+    for (parts, is_read) in [
+        ("root.crl der", false),
+        ("der line root.crl", false),
+        ("root.crl mark root.crl", false),
+        ("mark text line root.crl", true),
+    ] {
+        files.shell(&format!("cat {parts} > joined"));
+        assert_eq!(Revocations::read(&files.0.join("joined")).is_ok(), is_read, "{parts}");
+    }
+}

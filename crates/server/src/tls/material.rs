@@ -54,7 +54,7 @@ pub(crate) struct TlsMaterial {
     pub(super) trusts_itself: bool,
     /// Why the CA of this node's certificate does not vouch for it.
     pub(super) own_fault: Option<AuthorityFault>,
-    /// Names each trusted CA whose own limits refuse some or all of its certificates.
+    /// Names each trusted CA whose own limits refuse some or all of its certificates, and other likely mistakes.
     pub(super) warnings: Vec<String>,
     /// The files from which the material was loaded.
     pub(super) files: Files,
@@ -84,8 +84,8 @@ impl TlsMaterial {
             let (place, name) = (&found.place, found.certificate.name());
             Some(format!("{directive} {place}: a certificate from {name} may be refused, because {}", fault?))
         });
-        let warnings = warnings.collect();
         let trusts_itself = of_peers.accepts(&identity, now.as_secs());
+        let warnings = warnings.chain(file_warnings(settings, trusts_itself)).collect();
         let intermediates = for_servers.iter().chain([&identity]).flat_map(|own| of_peers.needed_intermediates(own));
         let trusted = listed.into_iter().map(|(_, found)| found.certificate);
         let authority = trusted.chain(intermediates).min_by_key(|it| it.not_after);
@@ -247,6 +247,16 @@ fn authorities(tls: &Tls) -> Result<Vec<Authority>, Refusal> {
         }
     }
     Ok(found)
+}
+
+fn file_warnings(settings: &Settings, trusts_itself: bool) -> impl Iterator<Item = String> {
+    const UNUSED_LIST: &str =
+        "tls-ca-cert-file has a revocation list, which applies only if tls-crl-file names the file too";
+    const UNTRUSTED: &str = "a node with these CAs and revocation lists refuses the certificate of tls-cert-file";
+    let tls = &settings.tls;
+    let has_unused_list = tls.crl_file != tls.ca_cert_file && Revocations::read(Path::new(&tls.ca_cert_file)).is_ok();
+    let is_untrusted = settings.encrypts_peers() && !trusts_itself;
+    [has_unused_list.then_some(UNUSED_LIST), is_untrusted.then_some(UNTRUSTED)].into_iter().flatten().map(str::to_owned)
 }
 
 /// Trusts these CAs, and refuses the certificates in `tls-crl-file`.
