@@ -1,6 +1,6 @@
 //! The peer's certificate, in a form that webpki parses.
 //!
-//! webpki refuses three things that OpenSSL generates by default and accepts. So webpki gets a copy of the certificate
+//! webpki refuses four things that OpenSSL accepts. So webpki gets a copy of the certificate
 //! that differs only as follows:
 //!
 //! | the certificate | the copy |
@@ -8,6 +8,7 @@
 //! | is of version 1 | is of version 3 |
 //! | says `CA:TRUE`, and its key usage allows signatures | has no basic constraints, so it cannot be an issuer |
 //! | names its host only in the common name | has that name as its alternative name, so name constraints apply to it |
+//! | has URIs or email addresses, which a CA may constrain | lacks them; `name_constraints.rs` checks those of the original |
 //!
 //! webpki checks the copy like any certificate: chain, validity, constraints, extended key usage and critical
 //! extensions. It verifies the issuer's signature over the bytes of the original. Intermediate certificates are never
@@ -16,11 +17,12 @@
 use std::net::IpAddr;
 
 use pkcs8::der::asn1::AnyRef;
-use pkcs8::der::{Encode as _, Tag, TagNumber};
+use pkcs8::der::{Decode as _, Encode as _, Tag, TagNumber, Tagged as _};
 use rustls::pki_types::{AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm};
 
 use crate::certificate::Certificate;
 use crate::fields::{ALTERNATIVE_NAMES, BASIC_CONSTRAINTS, Fields, KeyUsage};
+use crate::name_constraints::UNKNOWN_TO_WEBPKI;
 use crate::provider::ALGORITHMS;
 
 /// The tags of a host name and of an IP address among alternative names.
@@ -56,7 +58,9 @@ impl<'a> EndEntity<'a> {
     fn copy(original: &'a [u8], names: Option<&[u8]>) -> Option<Self> {
         let mut fields = Fields::parse(original)?;
         let is_authority = fields.is_authority() == Some(true);
-        let names = names.filter(|_| fields.extension(ALTERNATIVE_NAMES).is_none());
+        let alternatives = fields.extension(ALTERNATIVE_NAMES);
+        let reduced = alternatives.and_then(reduced_names);
+        let names = if alternatives.is_some() { reduced.as_deref() } else { names };
         if fields.version.is_some() && !is_authority && names.is_none() {
             return None;
         }
@@ -67,7 +71,10 @@ impl<'a> EndEntity<'a> {
             fields.remove_extension(BASIC_CONSTRAINTS);
         }
         if let Some(names) = names {
-            fields.add_extension(&ALTERNATIVE_NAMES, names)?;
+            fields.remove_extension(ALTERNATIVE_NAMES);
+            if !names.is_empty() {
+                fields.add_extension(&ALTERNATIVE_NAMES, names)?;
+            }
         }
         let (der, tbs) = fields.encode()?;
         Some(Self { original, der: der.into(), signed: Some((tbs, fields.signed_bytes()?)) })
@@ -77,6 +84,14 @@ impl<'a> EndEntity<'a> {
     pub(crate) fn algorithms(&self) -> Vec<OverOriginal<'_>> {
         ALGORITHMS.all.iter().map(|&algorithm| OverOriginal { algorithm, signed: self.signed.as_ref() }).collect()
     }
+}
+
+/// Alternative names without those of [`UNKNOWN_TO_WEBPKI`], if there are such. Empty if no name is left.
+fn reduced_names(extension: &[u8]) -> Option<Vec<u8>> {
+    let names = Vec::<AnyRef<'_>>::from_der(extension).ok()?;
+    let (removed, kept): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| UNKNOWN_TO_WEBPKI.contains(&name.tag()));
+    removed.first()?;
+    if kept.is_empty() { Some(Vec::new()) } else { kept.to_der().ok() }
 }
 
 /// The value of an extension `subjectAltName` that holds the common name.

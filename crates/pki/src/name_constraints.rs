@@ -1,5 +1,6 @@
-//! The name constraints of a CA (RFC 5280, section 4.2.1.10), as far as OpenSSL applies them and webpki does not: to a
-//! common name that stands for a host name, and from a listed CA above the one at which a chain ends.
+//! The name constraints of a CA (RFC 5280, section 4.2.1.10), as far as OpenSSL applies them and webpki does not: to
+//! URIs and email addresses, to a common name that stands for a host name, and from a listed CA above the one at
+//! which a chain ends.
 
 use pkcs8::ObjectIdentifier;
 use pkcs8::der::asn1::AnyRef;
@@ -10,11 +11,15 @@ use crate::fields::{ALTERNATIVE_NAMES, Fields};
 
 const NAME_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.30");
 const PERMITTED: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
+const EMAIL: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(1) };
 const HOST: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(2) };
 const URI: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(6) };
 const IP_ADDRESS: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(7) };
 
-/// The host names, URIs and IP addresses of an end entity.
+/// The kinds of names that webpki refuses under any constraint on that kind.
+pub(crate) const UNKNOWN_TO_WEBPKI: [Tag; 2] = [EMAIL, URI];
+
+/// The email addresses, host names, URIs and IP addresses of an end entity.
 #[derive(Default)]
 pub(crate) struct Names(Vec<(Tag, Vec<u8>)>);
 
@@ -22,7 +27,7 @@ impl Names {
     pub(crate) fn of(der: &[u8]) -> Self {
         let extension = Fields::parse_leniently(der).and_then(|fields| fields.extension(ALTERNATIVE_NAMES));
         let alternatives = extension.and_then(|value| Vec::<AnyRef<'_>>::from_der(value).ok()).unwrap_or_default();
-        let known = alternatives.iter().filter(|name| [HOST, URI, IP_ADDRESS].contains(&name.tag()));
+        let known = alternatives.iter().filter(|name| [EMAIL, HOST, URI, IP_ADDRESS].contains(&name.tag()));
         let mut names: Vec<_> = known.map(|name| (name.tag(), name.value().to_vec())).collect();
         let common_name = Certificate::read(der).unwrap_or_default().common_name;
         if is_host_name(&common_name) && names.iter().all(|(kind, _)| *kind != HOST) {
@@ -43,7 +48,8 @@ impl Names {
             let subtrees: Vec<Vec<AnyRef<'_>>> = AnyRef::new(Tag::Sequence, list.value()).ok()?.decode_as().ok()?;
             for (kind, name) in &self.0 {
                 let bases = subtrees.iter().filter_map(|subtree| subtree.first()).filter(|base| base.tag() == *kind);
-                let is_listed = bases.clone().any(|base| is_within(*kind, name, base.value()));
+                let is_listed =
+                    bases.clone().try_fold(false, |any, base| Some(is_within(*kind, name, base.value())? || any))?;
                 let is_allowed = if list.tag() == PERMITTED { is_listed || bases.count() == 0 } else { !is_listed };
                 is_allowed.then_some(())?;
             }
@@ -60,13 +66,28 @@ fn is_host_name(text: &str) -> bool {
     text.contains('.') && text.split('.').all(is_label)
 }
 
-fn is_within(kind: Tag, name: &[u8], base: &[u8]) -> bool {
+/// `None` if the name has no host to compare.
+fn is_within(kind: Tag, name: &[u8], base: &[u8]) -> Option<bool> {
     if kind == IP_ADDRESS {
         let (network, mask) = base.split_at(base.len() / 2);
-        return name.len() == network.len() && (0..name.len()).all(|at| (name[at] ^ network[at]) & mask[at] == 0);
+        return Some(name.len() == network.len() && (0..name.len()).all(|at| (name[at] ^ network[at]) & mask[at] == 0));
     }
-    let host = if kind == URI { name.split(|byte| b":/".contains(byte)).nth(3).unwrap_or_default() } else { name };
-    host.to_ascii_lowercase().strip_suffix(&*base.to_ascii_lowercase()).is_some_and(|labels| {
-        labels.is_empty() || base.is_empty() || base.starts_with(b".") || kind == HOST && labels.ends_with(b".")
-    })
+    let (name, base) = (str::from_utf8(name).ok()?, str::from_utf8(base).ok()?);
+    let host = match kind {
+        URI => {
+            let authority = name.split_once(':')?.1.strip_prefix("//")?.split(['/', '?', '#']).next()?;
+            authority.rsplit('@').next()?.split(':').next().filter(|host| !host.is_empty())?
+        }
+        EMAIL => {
+            let (mailbox, host) = name.rsplit_once('@')?;
+            if let Some((base_mailbox, base_host)) = base.rsplit_once('@') {
+                return Some([mailbox, ""].contains(&base_mailbox) && host.eq_ignore_ascii_case(base_host));
+            }
+            host
+        }
+        _ => name,
+    };
+    Some(host.to_ascii_lowercase().strip_suffix(&base.to_ascii_lowercase()).is_some_and(|labels| {
+        labels.is_empty() || base.starts_with('.') || kind == HOST && (base.is_empty() || labels.ends_with('.'))
+    }))
 }

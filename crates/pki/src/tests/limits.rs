@@ -121,7 +121,8 @@ fn a_revoked_certificate_is_refused_anywhere_in_the_chain() {
 #[ignore = "needs OpenSSL"]
 fn name_constraints_apply_to_common_names_and_from_every_listed_ca() {
     let files = Directory::new("names");
-    let permitted = "permitted;DNS:good.test,permitted;IP:10.0.0.0/255.0.0.0";
+    let permitted = "permitted;DNS:good.test,permitted;IP:10.0.0.0/255.0.0.0,permitted;URI:good.test,permitted;email:b.c,\
+        permitted;email:ann@d.e,excluded;email:x@b.c";
     files.authority("root", "", CA, 9);
     files.authority(
         "limited",
@@ -139,6 +140,17 @@ fn name_constraints_apply_to_common_names_and_from_every_listed_ca() {
         ("a.x.good.test", "email:a@b.c", false),
         ("ann", "DNS:bad.test", false),
         ("ann", "IP:11.1.2.3", false),
+        ("ann", "URI:spiffe://good.test/x", true),
+        ("ann", "URI:spiffe://GOOD.test:1/x,DNS:good.test", true),
+        ("ann", "URI:spiffe://good.test/x,DNS:bad.test", false),
+        ("ann", "URI:spiffe://good.test/x,URI:spiffe://bad.test/good.test", false),
+        ("ann", "URI:spiffe://a.good.test/x", false),
+        ("ann", "URI:spiffe://good.test@bad.test/x", false),
+        ("ann", "URI:urn:a:b:good.test", false),
+        ("ann", "email:ann@D.e", true),
+        ("ann", "email:bob@d.e", false),
+        ("ann", "email:a@a.b.c", false),
+        ("ann", "email:x@b.c", false),
     ] {
         files.authority(name, "sub", &format!("basicConstraints=CA:FALSE subjectAltName={alternative}"), 9);
         files.shell(&format!("cp {name}.crt client.crt"));
