@@ -97,6 +97,16 @@ impl Users {
         Self { uses_requirepass, ..self }
     }
 
+    /// Makes this the only password of `default`, unless that user has it already or follows `requirepass`.
+    #[must_use]
+    pub fn with_edited_requirepass(self, password: &[u8]) -> Self {
+        let default = self.default_user();
+        match self.uses_requirepass || !default.needs_no_password() && default.accepts(password) {
+            true => self,
+            false => self.with_default(default.with_password(password)),
+        }
+    }
+
     fn with_default(&self, default: User) -> Self {
         let mut all = self.all.clone();
         all.insert(DEFAULT.to_vec(), Arc::new(default));

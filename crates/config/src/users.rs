@@ -135,6 +135,8 @@ pub(super) struct UserList {
     /// The last version that the process has saved for its next start; `u64::MAX` if it saves none.
     saved_version: AtomicU64,
     record: Mutex<Record>,
+    /// The `requirepass` of the start, or of the last CONFIG REWRITE.
+    file_requirepass: Mutex<Vec<u8>>,
     present: RwLock<ActiveUsers>,
     watchers: Mutex<Vec<Watcher>>,
 }
@@ -164,6 +166,7 @@ impl UserList {
             version: AtomicU64::new(1),
             saved_version: AtomicU64::new(u64::MAX),
             record: Mutex::default(),
+            file_requirepass: Mutex::new(settings.requirepass.clone()),
             present,
             watchers: Mutex::default(),
         }

@@ -119,3 +119,31 @@ fn an_edit_does_not_undo_the_first_command_after_the_start() {
         assert!(logs_in(&server, "app commanded"), "round {round}");
     }
 }
+
+#[test]
+fn a_changed_requirepass_replaces_what_a_command_has_set() {
+    let mut server = Server::start_with_password("first", &[]);
+    for (old, rules, new) in [("first", "nopass", "second"), ("second", "resetpass >other", "third")] {
+        run_all(&server, &[&format!("AUTH {old}"), &format!("ACL SETUSER default {rules} -flushall")]);
+        restart(&mut server, "default other");
+        server.replace_argument(old, new);
+        restart(&mut server, new);
+        assert!(!logs_in(&server, "default other"));
+    }
+    let mut client = server.client();
+    assert!(client.run("AUTH third") == Value::ok() && client.run("FLUSHALL").is_error("NOPERM"));
+}
+
+#[test]
+fn a_changed_requirepass_replaces_its_hash_from_acl_save() {
+    let files = Directory::new();
+    let path = files.join("users.acl");
+    write(&path, "");
+    let mut server = Server::start_with_password("first", &["--aclfile", path.to_str().unwrap()]);
+    run_all(&server, &["AUTH first", "ACL SAVE"]);
+    for (old, new) in [("first", "second"), ("second", "second"), ("second", "third")] {
+        server.replace_argument(old, new);
+        restart(&mut server, new);
+        assert!(!logs_in(&server, "first"));
+    }
+}

@@ -1,6 +1,7 @@
 //! Finds the ACL users that an operator has changed in a node's files since the node last read or wrote those files.
 //!
-//! The file [`USER_RECORD`] in `dir` has the line [`HEAD`], followed by the users that the files had then. A node without the
+//! The file [`USER_RECORD`] in `dir` has the line [`HEAD`], two lines with hashes of `requirepass` (that of the last start,
+//! and that of the last CONFIG REWRITE), and the users that the files had. A node without the
 //! record, such as a new or upgraded one, has no edits. A restored one has the line [`RESTORED`] instead: it keeps the users
 //! of the backup, unless they would open a server that its files protect.
 
@@ -15,7 +16,12 @@ use crate::{Config, Settings};
 /// The name of the file in `dir` that records the users of the configuration.
 const USER_RECORD: &str = "configured-users";
 const HEAD: &[u8] = b"# Cairn configured users 1\n";
+const REQUIREPASS: &[u8] = b"# requirepass: ";
 const RESTORED: &[u8] = b"# Cairn configured users 1: restored\n";
+
+fn requirepass_line(password: &[u8]) -> Vec<u8> {
+    [REQUIREPASS, &Users::new([]).with_requirepass(password).default_user().line(), b"\n"].concat()
+}
 
 /// Records that the users in `dir` come from a backup.
 pub(crate) fn record_restored_users(dir: &Path) -> std::io::Result<()> {
@@ -57,15 +63,19 @@ impl Config {
         if has_default_password && fs::read(self.record_path()).is_ok_and(|record| record == RESTORED) {
             // The users of the backup may be unknown until the node has loaded its data.
             let names = vec![settings.users.default_user().name().to_vec()];
-            let edits = Edits { users: settings.users.clone(), names, only_closes: true };
+            let edits = Edits { users: settings.users.clone(), names, password: None, only_closes: true };
             return self.shared.users.rebuild(&settings.requirepass, |present| present.edits = Some(edits));
         }
-        if names.is_empty() {
+        let has_new_line = names.iter().any(|name| name == settings.users.default_user().name());
+        let password = self.edited_requirepass(&settings).filter(|_| !has_new_line);
+        if names.is_empty() && password.is_none() {
             return self.record_initial_users();
         }
         let users = names.iter().map(|name| String::from_utf8_lossy(name)).collect::<Vec<_>>().join(" ");
-        tracing::info!(users, "these users have changed in the files of this node, and now apply on all nodes");
-        let edits = Edits { users: settings.users.clone(), names, only_closes: false };
+        if !users.is_empty() {
+            tracing::info!(users, "these users have changed in the files of this node, and now apply on all nodes");
+        }
+        let edits = Edits { users: settings.users.clone(), names, password, only_closes: false };
         self.shared.users.rebuild(&settings.requirepass, |present| present.edits = Some(edits));
     }
 
@@ -75,6 +85,28 @@ impl Config {
         let edited = current.with_users_of(&next.users, &self.edited_names(next));
         Some(edited.with_requirepass(&self.current().requirepass))
             .filter(|edited| !edited.differing_names(&current).is_empty())
+    }
+
+    /// A new `requirepass` that would have no effect by itself. Removing the directive is no edit. A password in the
+    /// user's line takes precedence, unless the old `requirepass` worked too, as after ACL SAVE.
+    fn edited_requirepass(&self, settings: &Settings) -> Option<Vec<u8>> {
+        let record = fs::read(self.record_path()).ok()?;
+        let lines = record.split_inclusive(|byte| *byte == b'\n');
+        let recorded: Vec<_> = lines.filter(|line| line.starts_with(REQUIREPASS)).collect();
+        let password = &settings.requirepass;
+        let is_new = !password.is_empty() && !recorded.is_empty() && !recorded.contains(&&*requirepass_line(password));
+        let is_recorded =
+            |rule: &[u8]| recorded.iter().any(|line| line.split(|byte| *byte == b' ').any(|word| word == rule));
+        let has_worked = self.users().default_user().has_rule(|rule| rule.starts_with(b"#") && is_recorded(rule));
+        (is_new && (settings.users.uses_requirepass() || has_worked) && self.shared.users.ignores(password))
+            .then(|| password.clone())
+    }
+
+    /// Records the `requirepass` that CONFIG REWRITE has written.
+    pub(crate) fn record_rewritten_requirepass(&self, password: &[u8]) {
+        *self.shared.users.file_requirepass.lock() = password.to_vec();
+        let record = self.shared.users.record.lock();
+        self.read_record().filter(|_| *record != Record::Unused).inspect(|users| self.write_record(users));
     }
 
     fn edited_names(&self, settings: &Settings) -> Vec<Vec<u8>> {
@@ -113,8 +145,10 @@ impl Config {
     /// once the node has no edits.
     pub fn record_initial_users(&self) {
         let mut record = self.shared.users.record.lock();
-        if *record == Record::Inherited && !(self.has_no_user_files() && self.read_record().is_some()) {
-            self.write_record(&mut record, &self.current().users);
+        let kept = self.read_record().filter(|_| self.has_no_user_files());
+        if *record == Record::Inherited && (kept.is_none() || !self.shared.initial.requirepass.is_empty()) {
+            *record = Record::Written;
+            self.write_record(kept.as_ref().unwrap_or(&self.current().users));
         }
     }
 
@@ -122,7 +156,8 @@ impl Config {
     pub fn record_file_users(&self, users: &Users) {
         let mut record = self.shared.users.record.lock();
         if *record != Record::Unused {
-            self.write_record(&mut record, users);
+            *record = Record::Written;
+            self.write_record(users);
         }
     }
 
@@ -138,13 +173,16 @@ impl Config {
     }
 
     fn read_record(&self) -> Option<Users> {
-        Users::stored(fs::read(self.record_path()).ok()?.strip_prefix(HEAD)?).ok()
+        let record = fs::read(self.record_path()).ok()?;
+        let lines = record.strip_prefix(HEAD)?.split_inclusive(|byte| *byte == b'\n');
+        Users::stored(&lines.filter(|line| !line.starts_with(REQUIREPASS)).collect::<Vec<_>>().concat()).ok()
     }
 
-    fn write_record(&self, record: &mut Record, users: &Users) {
-        *record = Record::Written;
+    fn write_record(&self, users: &Users) {
         let path = self.record_path();
-        if let Err(why) = replace_or_remove(&path, &[HEAD, &users.file()].concat()) {
+        let of_start = requirepass_line(&self.shared.initial.requirepass);
+        let of_file = requirepass_line(&self.shared.users.file_requirepass.lock());
+        if let Err(why) = replace_or_remove(&path, &[HEAD, &of_start, &of_file, &users.file()].concat()) {
             tracing::warn!("{} is outdated, so the next start may undo changes of users: {why}", path.display());
         }
     }
@@ -155,6 +193,8 @@ pub(super) struct Edits {
     /// All users of the files.
     users: Users,
     names: Vec<Vec<u8>>,
+    /// A new `requirepass`.
+    password: Option<Vec<u8>>,
     /// The edits apply only if the shared user `default` needs no password.
     only_closes: bool,
 }
@@ -164,6 +204,10 @@ impl Edits {
         if self.only_closes && !users.needs_no_login() {
             return users.clone();
         }
-        users.with_users_of(&self.users, &self.names)
+        let edited = users.with_users_of(&self.users, &self.names);
+        match &self.password {
+            Some(password) => edited.with_edited_requirepass(password),
+            None => edited,
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use admin_api::Warning;
 use shard::Replica;
 
-use super::{announced, certificate_seconds, long_script, sentinels};
+use super::{announced, certificate_seconds, long_script, sentinels, warning};
 use crate::service::Service;
 
 /// A certificate with less time left causes a warning.
@@ -53,10 +53,10 @@ pub(in crate::admin) fn warnings(node: &Service) -> impl Iterator<Item = Warning
         let text = "a sidecar has connected with cluster-secret-old".to_owned();
         warning("cluster-secret-old", text, "restart the sidecars with the new secret before you remove that line")
     });
-    let others = [rotating, runaway, late, unnamed].into_iter().flatten().chain(announced::warnings(node));
+    let open = (!node.config.current().requirepass.is_empty() && node.config.users().needs_no_login()).then(|| {
+        let text = "clients need NO PASSWORD, because the rule nopass overrides requirepass".to_owned();
+        warning("requirepass", text, "give the user default a password with ACL SETUSER")
+    });
+    let others = [open, rotating, runaway, late, unnamed].into_iter().flatten().chain(announced::warnings(node));
     [expiring, unverified, unchecked].into_iter().flatten().chain(unsaved).chain(others)
-}
-
-pub(super) fn warning(directive: &str, text: String, advice: &str) -> Warning {
-    Warning { directive: directive.to_owned(), text, advice: advice.to_owned(), nodes: Vec::new() }
 }
