@@ -141,6 +141,9 @@ fn a_master_that_differed_from_all_does_not_lead_again_after_a_restart() {
     wait_for("the snapshot", || (nodes.list[odd].info("aof_rewrite_in_progress") == "0").then_some(()));
     snapshot(&nodes.list[odd]);
     admin.says("check", 5, "order");
+    let suspect = address(nodes.list[odd].port);
+    admin.says(&format!("failover {suspect}"), 1, "stop it, so that a hidden replica takes over");
+    admin.says(&format!("join {} --replica-of {suspect}", address(free_port())), 1, "No data is copied");
     nodes.list[odd].kill();
     let read = |nodes: &Nodes| (0..3).find_map(|at| nodes.ask(at, "GET order").filter(|reply| !reply.is_error("")));
     assert_eq!(wait_for("a new master", || read(&nodes)).text(), "paid");
@@ -150,6 +153,35 @@ fn a_master_that_differed_from_all_does_not_lead_again_after_a_restart() {
     assert_ne!(master, odd);
     admin.says("check", 5, "order");
     assert_eq!(nodes.client(master).run("GET order").text(), "paid");
+}
+
+#[test]
+fn a_new_replica_gets_no_data_from_a_master_that_differs_from_all() {
+    let mut nodes = Nodes::create_with(3, 0, &["admin-port FREE-PORT", "enable-debug-command yes"]);
+    let admin = Admin::of(&nodes.list);
+    nodes.add();
+    nodes.await_answers();
+    admin.does(&format!("join {}", address(nodes.list[3].port)));
+    admin.await_well();
+    let shards = admin.run("shards").1;
+    let lacks_copy = |key: &&str| {
+        let master = address(nodes.list[nodes.master_of(0, key)].port);
+        let row = shards.lines().find(|row| row.split_whitespace().nth(1) == Some(&master)).expect("it leads");
+        !row.contains(&address(nodes.list[3].port))
+    };
+    let key = ["a", "b", "c"].into_iter().find(lacks_copy).expect("a shard without the new node");
+    let odd = nodes.master_of(0, key);
+    for line in [format!("SET {key} paid"), format!("DEBUG SET-LOCAL {key} open")] {
+        assert_eq!(nodes.client(odd).run(&line), Value::ok());
+    }
+    admin.says("check", 5, "differs");
+    assert_eq!(nodes.client(3).run(&format!("CLUSTER REPLICATE {}", nodes.id(odd))), Value::ok());
+    // Each check takes longer than adding a replica would.
+    (0..5).for_each(|_| admin.says("check", 5, "differs"));
+    assert_eq!(nodes.list[3].info("master_link_status"), "down");
+    nodes.list[odd].process().signal(Signal::TERM);
+    nodes.list[odd].process().end();
+    wait_for("the copy from the next master", || (nodes.client(3).run("DBSIZE") == Value::Integer(1)).then_some(()));
 }
 
 #[test]

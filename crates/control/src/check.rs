@@ -47,6 +47,15 @@ pub fn request_check(node: &ControlPlane, replica: &Replica, after: u64) -> Resu
     Ok(report)
 }
 
+/// On the leader: whether several running followers differ from it, and none agrees. No further node gets a copy then:
+/// that copy would outvote the followers in the next check, or replace one of them.
+pub(crate) fn is_outvoted(replica: &Replica) -> bool {
+    let record =
+        replica.shard.checks.record().filter(|record| replica.group().is_some_and(|own| own.id() == record.group));
+    let differing = record.iter().flat_map(|record| &record.differing);
+    differing.filter(|(follower, is_fenced)| !is_fenced && replica.hears(*follower)).count() > 1
+}
+
 /// Why the last check has not opened a copy of sled's file, if it has not.
 pub fn skipped_trial(node: &ControlPlane) -> Option<String> {
     node.checks.skipped_trial.lock().clone()

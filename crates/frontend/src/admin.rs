@@ -25,6 +25,7 @@
 pub(crate) mod agent;
 pub(crate) mod changes;
 pub(crate) mod check;
+mod dispute;
 pub(crate) mod gather;
 pub(crate) mod health;
 pub(crate) mod history;

@@ -19,12 +19,14 @@ pub(super) enum CallerAction {
 }
 
 /// Takes the next step towards the membership that the topology specifies. Returns the step instead if the caller must
-/// carry it out. `stopping` are the nodes that have announced that they are stopping.
+/// carry it out. `stopping` are the nodes that have announced that they are stopping. See also
+/// [`crate::check::is_outvoted`].
 pub(super) async fn change_members(
     group: &Group,
     of: topology::Group,
     topology: &Topology,
     stopping: &[topology::NodeId],
+    is_outvoted: bool,
 ) -> Option<CallerAction> {
     let status = group.status().borrow().clone();
     // A leader from before a recovery must not add the new replicas to its group.
@@ -45,6 +47,11 @@ pub(super) async fn change_members(
     }
     let present = members(&status);
     match next_step(topology.replicas(of), &present)? {
+        MemberStep::AddLearner(_, node)
+            if is_outvoted && status.voters.values().all(|voter| voter.node.0 != node.0) =>
+        {
+            None
+        }
         MemberStep::AddLearner(replica, node) => {
             let member = member_at(raft::ReplicaId(replica.0), NodeId(node.0), &topology.node(node)?.endpoint);
             report("adding a learner", within(group.add_learner(member)).await);

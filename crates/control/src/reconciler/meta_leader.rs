@@ -63,7 +63,7 @@ pub(super) async fn reconcile_meta(reconciler: Reconciler, meta: Arc<Meta>) {
         }
         users::maybe_share(node, &meta, &topology).await;
         health.know(&topology, now_ns);
-        match change_members(&group, topology::Group::Meta, &topology, &reconciler.stopping_nodes()).await {
+        match change_members(&group, topology::Group::Meta, &topology, &reconciler.stopping_nodes(), false).await {
             Some(CallerAction::Report(change)) => report_changes(node, vec![change]).await,
             // If this fails, the next check tries again.
             Some(CallerAction::TransferLeader { to, .. }) => drop(group.transfer_leader(to).await),

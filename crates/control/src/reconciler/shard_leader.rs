@@ -9,6 +9,7 @@ use topology::{Change, ShardId};
 use super::members::{CallerAction, change_members};
 use super::migration::lost_outcomes;
 use super::{CheckSchedule, Reconciler, report_changes};
+use crate::check::is_outvoted;
 use crate::control_plane::ControlPlane;
 use crate::propagation::functions::FunctionsProposer;
 use crate::propagation::topology_changes::change_topology;
@@ -46,7 +47,8 @@ pub(super) async fn reconcile_shard(reconciler: Reconciler, shard: ShardId, repl
         let proposes = topology.migrations_of(shard).next().is_none()
             && lost_outcomes(&replica, &topology, shard).is_some_and(|lost| lost.is_empty());
         fence(&reconciler.node, &replica, known, &mut changes, shard, proposes);
-        match change_members(&group, topology::Group::Shard(shard), &topology, &reconciler.stopping_nodes()).await {
+        let stopping = reconciler.stopping_nodes();
+        match change_members(&group, topology::Group::Shard(shard), &topology, &stopping, is_outvoted(&replica)).await {
             Some(CallerAction::Report(change)) => changes.push(change),
             // If this fails, the next check tries again.
             Some(CallerAction::TransferLeader { to, is_logged }) if is_logged || caught_up_term == status.term => {
@@ -70,7 +72,7 @@ pub(super) async fn reconcile_shard(reconciler: Reconciler, shard: ShardId, repl
 /// voter first.
 async fn change_members_as_interim(reconciler: &Reconciler, shard: ShardId, replica: &Replica, group: &Group) {
     let Some(topology) = reconciler.cluster().topology() else { return };
-    match change_members(group, topology::Group::Shard(shard), &topology, &reconciler.stopping_nodes()).await {
+    match change_members(group, topology::Group::Shard(shard), &topology, &reconciler.stopping_nodes(), false).await {
         Some(CallerAction::Report(change)) => report_changes(&reconciler.node, vec![change]).await,
         Some(CallerAction::TransferLeader { to, .. }) => {
             let _ = replica.transfer_leadership(|member| member.replica == to).await;

@@ -13,6 +13,7 @@ use raft::{Clock, Group, Member, ReplicaId, Status};
 use shard::Replica;
 use topology::{MemberStep, Members, Standing, next_step};
 
+use crate::check::is_outvoted;
 use crate::control_plane::ControlPlane;
 use crate::failover::state::HEARD_WITHIN_MS;
 use crate::failover::successor::choose_successor;
@@ -198,6 +199,7 @@ async fn take_step(node: &ControlPlane, group: &Group, status: &Status, local: M
     let members = Members { voters: ids(&status.voters), learners: ids(&status.learners), caught_up };
     let raft_ids = |ids: BTreeSet<topology::ReplicaId>| ids.into_iter().map(|id| ReplicaId(id.0)).collect();
     match next_step(&replicas, &members) {
+        Some(MemberStep::AddLearner(..)) if is_outvoted(&node.home()) => (),
         Some(MemberStep::AddLearner(id, _)) => {
             let Some((member, _)) = seen.iter().find(|(_, of)| of.replica.0 == id.0) else { return };
             tracing::info!(member = member.client_address, "a server joins the shard");

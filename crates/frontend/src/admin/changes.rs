@@ -15,6 +15,7 @@ use topology::{
     SlotMigration, Topology,
 };
 
+use super::dispute::refuse_dispute;
 use super::status::{NOT_READY, address, cluster_status};
 use super::{CallResult, OVER, refused, servers, step};
 use crate::not_done::error_line;
@@ -68,6 +69,7 @@ pub(crate) async fn join(node: &Service, request: JoinRequest) -> CallResult {
         .map(|name| cluster.node(name))
         .transpose()
         .map_err(ErrorLine::err)?;
+    refuse_dispute(&cluster)?;
     let id = admit_node(node, &request.address, request.dry_run).await?;
     let Some(master) = master else {
         return Ok(step(format!("add {} as a master; `cairn-admin rebalance` gives it slots", request.address)));
@@ -121,6 +123,7 @@ pub(crate) async fn drain(node: &Service, kind: OperationKind, request: NodeRequ
     let (cluster, known) = (cluster_status(node).await?, topology(node)?);
     let leaving = cluster.node(&request.node).map_err(ErrorLine::err)?;
     refuse_lost_majority(&cluster, &request.node)?;
+    refuse_dispute(&cluster)?;
     let others =
         cluster.nodes.iter().filter(|other| other.id != leaving.id && other.answers && !other.is_draining).count();
     if others < known.replication_factor().into() && !request.force {
@@ -187,8 +190,9 @@ fn refuse_lost_majority(cluster: &Cluster, name: &str) -> CallResult<()> {
     })
 }
 
-/// Refuses while a shard has no leader: slots migrate only between working shards.
+/// Refuses while a shard has no leader, or a disputed one: slots migrate only between working shards.
 fn refuse_outage(cluster: &Cluster) -> CallResult<()> {
+    refuse_dispute(cluster)?;
     let outage = cluster.problems.iter().find(|problem| problem.is_outage && problem.topic == "leader");
     outage.map_or(Ok(()), |problem| {
         Err(ErrorLine::err(format!("Nothing is moved while {}: {}", problem.text, problem.advice)))

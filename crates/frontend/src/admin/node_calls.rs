@@ -5,6 +5,7 @@ use control::ConfigCommand;
 use resp::ErrorLine;
 use topology::{Change, Setting};
 
+use super::dispute::is_disputed;
 use super::jobs::JobSpec;
 use super::report::{REPLACE_AFTER, REPLICATION_FACTOR};
 use super::status::cluster_status;
@@ -42,12 +43,14 @@ pub(crate) async fn failover(node: &Service, request: NodeRequest) -> CallResult
             let is_fit = |other: &&Node| {
                 other.shard == named.shard && other.role == "replica" && other.answers && !other.is_draining
             };
-            let none = || {
-                ErrorLine::err(format!(
-                    "{} has no replica that answers: add one with `cairn-admin join --replica-of`",
-                    named.address
-                ))
+            let advice = match cluster.shards.iter().any(|shard| shard.leader == named.address && is_disputed(shard)) {
+                true if cluster.mode == "cluster" => {
+                    "if its data is wrong, stop it, so that a hidden replica takes over. Run `cairn-admin check`, and \
+                     then start it again"
+                }
+                _ => "add one with `cairn-admin join --replica-of`",
             };
+            let none = || ErrorLine::err(format!("{} has no replica that answers: {advice}", named.address));
             cluster.nodes.iter().find(is_fit).ok_or_else(none)?
         }
     };

@@ -18,7 +18,9 @@ const STEP_WITHIN: Duration = Duration::from_secs(20);
 const POLL_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) async fn join(node: &Service, request: JoinRequest) -> CallResult {
-    let text = add(node, &cluster_status(node).await?, &request.address, request.dry_run).await?;
+    let cluster = cluster_status(node).await?;
+    super::dispute::refuse_dispute(&cluster)?;
+    let text = add(node, &cluster, &request.address, request.dry_run).await?;
     Ok(step(text))
 }
 
