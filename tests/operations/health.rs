@@ -607,3 +607,12 @@ fn a_foreign_announced_port_and_a_late_rlimit_get_warnings() {
     server.cap_memory(2 << 30);
     admin.says("status", 0, "rlimit was set after the start");
 }
+
+#[test]
+fn a_master_stays_at_risk_after_it_has_dropped_its_dead_replica() {
+    let (master, admin) = alone("--cluster-voter-replace-after-ms 2000");
+    let mut replica = Server::start(&["--replicaof", "127.0.0.1", &master.port.to_string()]);
+    admin.await_status(5, "fewer than three voters");
+    replica.kill();
+    admin.await_status(5, "has lost its last replica");
+}

@@ -89,6 +89,7 @@ fn an_edit_is_named_before_the_restart_and_is_a_problem_if_it_would_stop_writes(
     ] {
         fs::write(&file, format!("logfile cairn.log\n{line}\n")).unwrap();
         admin.says("status", code, text);
+        assert_eq!(admin.run("ok-to-stop").1.contains("would take no writes"), code == 5, "{line}");
     }
     for line in
         ["CONFIG SET maxmemory 5000", "ACL SETUSER bob", "CONFIG REWRITE", "CONFIG SET maxmemory 0", "ACL DELUSER bob"]

@@ -121,7 +121,7 @@ pub use single_shard::second_master::{
     ignore_other_master, may_have_lost_directory, notify_second_master, recent_rival,
 };
 pub use single_shard::state::OpenPort;
-pub use single_shard::voter_set::{chooses_voters, remove_server, until_voters_are_odd};
+pub use single_shard::voter_set::{chooses_voters, lost_last_replica, remove_server, until_voters_are_odd};
 pub use sole_voter::{LocalReplica, LocalReplicas, StoredCluster};
 pub use start::run;
 pub use upgrade::formats::Formats;

@@ -96,6 +96,8 @@ pub(super) struct VoterSet {
     pub(super) applicants: BTreeMap<NodeId, (Member, u64)>,
     /// The servers that an operator has removed, while they are still members.
     pub(super) leaving: BTreeSet<NodeId>,
+    /// The client address of the last server that this leader has removed because it was silent, until another joins.
+    pub(super) dropped: Option<String>,
     /// The term in which a server was made a temporary extra voter for a leader transfer, and when that grant expires.
     pub(super) extra_vote: Option<(u64, u64)>,
 }

@@ -198,11 +198,13 @@ async fn take_step(node: &ControlPlane, group: &Group, status: &Status, local: M
     let caught_up = status.caught_up.iter().map(|id| topology::ReplicaId(id.0)).collect();
     let members = Members { voters: ids(&status.voters), learners: ids(&status.learners), caught_up };
     let raft_ids = |ids: BTreeSet<topology::ReplicaId>| ids.into_iter().map(|id| ReplicaId(id.0)).collect();
+    let is_new = |id: topology::NodeId| status.voters.values().all(|voter| voter.node.0 != id.0);
     match next_step(&replicas, &members) {
-        Some(MemberStep::AddLearner(..)) if is_outvoted(&node.home()) => (),
+        Some(MemberStep::AddLearner(_, new)) if is_outvoted(&node.home()) && is_new(new) => (),
         Some(MemberStep::AddLearner(id, _)) => {
             let Some((member, _)) = seen.iter().find(|(_, of)| of.replica.0 == id.0) else { return };
             tracing::info!(member = member.client_address, "a server joins the shard");
+            node.expect_single_shard().voter_set.lock().dropped = None;
             report("adding a server", group.add_learner(member.clone())).await;
         }
         Some(MemberStep::ChangeVoters(voters)) => {
@@ -210,7 +212,11 @@ async fn take_step(node: &ControlPlane, group: &Group, status: &Status, local: M
             report("changing who votes", group.change_voters(raft_ids(voters), true)).await;
         }
         Some(MemberStep::RemoveLearners(gone)) => {
-            report("removing members", group.remove_learners(raft_ids(gone))).await
+            let gone: BTreeSet<ReplicaId> = raft_ids(gone);
+            if let Some((lost, _)) = seen.iter().find(|(_, of)| !of.is_vote_only && gone.contains(&of.replica)) {
+                node.expect_single_shard().voter_set.lock().dropped = Some(lost.client_address.clone());
+            }
+            report("removing members", group.remove_learners(gone)).await;
         }
         // There is no topology in which to confirm the membership.
         Some(MemberStep::Confirm) | None => (),
@@ -261,6 +267,12 @@ pub fn chooses_voters(node: &ControlPlane) -> bool {
             || !status.voters.values().chain(status.learners.values()).all(is_listed)
     };
     node.is_peered() || node.process.member_index.is_some() && has_changed()
+}
+
+/// On a leader without other members: the client address of the replica that it has removed because it was silent.
+pub fn lost_last_replica(node: &ControlPlane) -> Option<String> {
+    let status = node.home().status();
+    node.single_shard()?.voter_set.lock().dropped.clone().filter(|_| status.voters.len() + status.learners.len() == 1)
 }
 
 /// On the leader: has a server removed from the shard. Returns whether it is gone.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use admin_api::{Problem, short_id};
+use admin_api::{Problem, Warning, short_id};
 use control::{Rival, RivalRole};
 use platform::TLS_FILES_STATUS;
 use raft::{Clock as _, DiskFault, Group, Member, NodeId};
@@ -63,6 +63,11 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         found.extend(sentinels::problems(node));
     }
     found.extend(of_tls_files(node));
+    if let Some(address) = control::lost_last_replica(&node.control) {
+        let advice = "start that replica, or add another one. If NODE is meant to run alone, restart it";
+        let alone = problem("member", format!("has lost its last replica, {address}"), advice);
+        found.push(Problem { allows_restart: true, ..alone });
+    }
     if would_lose_sidecar(node) {
         let text = "serves a sidecar with the former secret, which could not connect after a restart".to_owned();
         found.push(problem("member", text, "restart the sidecars with the new cluster-secret"));
@@ -284,8 +289,16 @@ fn of_availability(node: &Service, replica: &Arc<Replica>) -> Option<Problem> {
     let id = group.to_string();
     let found = if node.control.is_interim_leader(group) && replica.is_in_touch() {
         let text = format!("has won the election of shard {}, but may not serve it", short_id(&id));
-        let advice =
-            "start the other nodes; if they are lost, promote it with REPLICAOF NO ONE or CLUSTER FAILOVER FORCE";
+        let advice = match node.control.cluster() {
+            None => "start the other nodes; if they are lost, promote it with REPLICAOF NO ONE",
+            Some(_) if Arc::ptr_eq(replica, &node.control.home()) => {
+                "start the other nodes; if they are lost, promote it with CLUSTER FAILOVER FORCE"
+            }
+            Some(_) => {
+                "start the other nodes; if they are lost, send CLUSTER FAILOVER FORCE to a replica that `cairn-admin nodes` \
+                 lists for that shard, not to NODE"
+            }
+        };
         Problem { is_outage: true, ..problem("leader", text, advice) }
     } else {
         let (_, why) = needed_nodes(node, replica).filter(|_| replica.shard.applied.serves_any())?;
@@ -337,4 +350,8 @@ fn of_replica(replica: &Arc<Replica>) -> Option<Problem> {
 
 fn problem(topic: &str, text: String, advice: &str) -> Problem {
     Problem { topic: topic.to_owned(), text, advice: advice.to_owned(), ..Problem::default() }
+}
+
+fn warning(directive: &str, text: String, advice: &str) -> Warning {
+    Warning { directive: directive.to_owned(), text, advice: advice.to_owned(), nodes: Vec::new() }
 }

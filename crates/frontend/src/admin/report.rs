@@ -30,6 +30,7 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
     };
     let settings = node.config.current();
     let next_start = health::NextStart::of(node);
+    let must_run = next_start.is_harmful || health::would_lose_sidecar(node);
     let process = Process {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         run_id: node.process.run_id.clone(),
@@ -65,7 +66,10 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
     };
     Cluster {
         nodes: vec![Node { process: Some(process), ..Node::default() }],
-        shards: control::local_copies(&node.control).into_iter().map(|copy| of_copy(node, &replicas, copy)).collect(),
+        shards: control::local_copies(&node.control)
+            .into_iter()
+            .map(|copy| of_copy(node, &replicas, copy, must_run))
+            .collect(),
         ..Cluster::default()
     }
 }
@@ -99,7 +103,8 @@ fn latency(node: &Service) -> Histogram {
 }
 
 /// Describes a group as its replica on this node knows it. `replicas` are the open replicas of shards.
-fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) -> Shard {
+/// `must_run` means that a restart of this node would stop writes.
+fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy, must_run: bool) -> Shard {
     let open = replicas.iter().find(|replica| replica.group().is_some_and(|group| group.id() == copy.group));
     let meta = node.control.cluster().and_then(control::Cluster::meta).filter(|meta| meta.id() == copy.group);
     let stall = open.and_then(|replica| replica.shard.stall(node.clock.monotonic_ns())).unwrap_or_default();
@@ -129,7 +134,7 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) ->
             .iter()
             .flat_map(|(nodes, _)| nodes)
             .chain(&health::last_sentinels(node).unwrap_or_default())
-            .chain(&health::would_lose_sidecar(node).then(|| node.control.id()))
+            .chain(&must_run.then(|| node.control.id()))
             .map(ToString::to_string)
             .collect(),
         differs: open.is_some_and(|replica| replica.shard.checks.differs()),

@@ -3,14 +3,15 @@
 use admin_api::{Problem, Warning};
 use config::{Settings, Users};
 
-use super::warnings::warning;
-use super::{problem, why_no_connections};
+use super::{problem, warning, why_no_connections};
 use crate::service::Service;
 
 #[derive(Default)]
 pub(in crate::admin) struct NextStart {
     /// The start would fail, or would cost the shard its writes or keys.
     pub(in crate::admin) problem: Option<Problem>,
+    /// The start would work, but harm the other nodes too.
+    pub(in crate::admin) is_harmful: bool,
     /// Names the edits that wait for the start.
     pub(in crate::admin) warning: Option<Warning>,
 }
@@ -24,7 +25,7 @@ impl NextStart {
             Err(_) if why_no_connections(node).is_some() => return Self::default(),
             Err((why, advice)) => {
                 let problem = problem("member", format!("could not start again, because {why}"), advice);
-                return Self { problem: Some(problem), warning: None };
+                return Self { problem: Some(problem), ..Self::default() };
             }
         };
         let users = node.config.pending_users(&next);
@@ -38,7 +39,7 @@ impl NextStart {
             let text = format!("the files were edited, so the next start changes {}", edits.join(", "));
             warning(first, text, "check that clients can work with the change and restart, or undo the edit")
         });
-        Self { problem, warning }
+        Self { is_harmful: problem.is_some(), problem, warning }
     }
 }
 
