@@ -529,3 +529,12 @@ fn a_replica_of_a_cluster_shows_its_configured_priority() {
     assert_eq!(nodes.client(1).run(&format!("CONFIG SET {directives}")), Value::ok());
     assert_eq!(shown(), ["7", "0"]);
 }
+
+#[test]
+fn a_sentinel_follows_rename_command() {
+    let sentinel = start("rename-command SHUTDOWN \"\"\nrename-command ROLE PART\n", &["--sentinel"]);
+    await_reply(sentinel.port, "PING", "PONG");
+    let mut client = sentinel.client();
+    assert!(["SHUTDOWN", "ROLE"].iter().all(|name| client.run(name).is_error("ERR unknown command")));
+    assert_eq!(client.run("PART").elements()[0].text(), "sentinel");
+}

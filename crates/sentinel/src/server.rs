@@ -269,7 +269,8 @@ impl<W: Watcher, C: Clock> Connection<'_, W, C> {
                     let server = self.server;
                     server.commands.set(server.commands.get() + 1);
                     let (watched, process, users) = (server.watcher.watched(), server.process(), server.config.users());
-                    let facts = Facts { watched: &watched, process: &process, users: &users };
+                    let settings = server.config.current();
+                    let facts = Facts { watched: &watched, process: &process, users: &users, settings: &settings };
                     let next = self.session.run(decoder.arguments(&input[start..]), &facts, &mut self.reply);
                     start += consumed;
                     next

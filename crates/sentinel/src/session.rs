@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use adapters::sentinel::{Event, Process, SentinelRequest, SentinelState, run, write_info};
-use config::Users;
+use config::{Settings, Users};
 use keyspace::matches_glob;
 use resp::{Arguments, Protocol, Reply};
 
@@ -42,6 +42,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) watched: &'a SentinelState,
     pub(crate) process: &'a Process,
     pub(crate) users: &'a Users,
+    pub(crate) settings: &'a Settings,
 }
 
 /// The state of one client of a Sentinel: its login, its name and its subscriptions.
@@ -102,7 +103,9 @@ impl Session {
 
     /// Runs a command.
     pub(crate) fn run(&mut self, arguments: Arguments<'_>, facts: &Facts<'_>, reply: &mut Reply) -> Next {
-        let name = String::from_utf8_lossy(arguments.name()).to_ascii_lowercase();
+        // A name that `rename-command` has removed is unknown.
+        let original = facts.settings.renames.original_name(arguments.name()).unwrap_or_default();
+        let name = String::from_utf8_lossy(original).to_ascii_lowercase();
         if self.has_lost_user(facts.users) {
             return Next::Close;
         }
@@ -129,7 +132,7 @@ impl Session {
             ("ping", 2) => reply.bulk(arguments.get(1).unwrap_or_default()),
             ("sentinel", _) => {
                 if let Some(request) = run(facts.watched, arguments, reply) {
-                    return self.permit(Next::SentinelRequest(request), arguments, facts.users, reply);
+                    return self.permit(&name, Next::SentinelRequest(request), arguments, facts.users, reply);
                 }
             }
             ("info", _) => write_info(facts.watched, facts.process, arguments, reply),
@@ -137,7 +140,7 @@ impl Session {
             ("subscribe" | "psubscribe", 2..) => self.subscribe(&name, arguments, reply),
             ("unsubscribe" | "punsubscribe", _) => self.unsubscribe(&name, arguments, reply),
             ("publish", 3) if arguments.get(1) == Some(HELLO.as_bytes()) => {
-                return self.permit(Next::Hello(text(arguments, 2)), arguments, facts.users, reply);
+                return self.permit(&name, Next::Hello(text(arguments, 2)), arguments, facts.users, reply);
             }
             ("publish", 3) => reply.error("ERR Only HELLO messages are accepted by Sentinel instances."),
             ("auth", 2 | 3) => return self.auth(arguments, facts.users, reply),
@@ -151,7 +154,8 @@ impl Session {
             ("acl", 2) if arguments.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"whoami")) => {
                 reply.bulk(&self.user)
             }
-            ("shutdown", _) => return self.permit(Next::Stop, arguments, facts.users, reply),
+            ("acl", 2..) => reply.error("ERR a Sentinel port knows only ACL WHOAMI"),
+            ("shutdown", _) => return self.permit(&name, Next::Stop, arguments, facts.users, reply),
             ("quit", _) => {
                 reply.ok();
                 return Next::Close;
@@ -165,12 +169,11 @@ impl Session {
     }
 
     /// Checks the permission for a change, and has it audited. Every login may find the master.
-    fn permit(&mut self, change: Next, arguments: Arguments<'_>, users: &Users, reply: &mut Reply) -> Next {
-        let name = text(arguments, 0).to_ascii_lowercase();
+    fn permit(&mut self, name: &str, change: Next, arguments: Arguments<'_>, users: &Users, reply: &mut Reply) -> Next {
         let (permissions, event, command): (&[&str], _, _) = match change {
             // Sentinels send these all the time.
-            Next::Hello(_) => (&["PUBLISH"], None, name.clone()),
-            Next::Stop => (&["SHUTDOWN"], Some("shutdown"), name.clone()),
+            Next::Hello(_) => (&["PUBLISH"], None, name.to_owned()),
+            Next::Stop => (&["SHUTDOWN"], Some("shutdown"), name.to_owned()),
             _ => (OPERATOR_COMMANDS, Some("cluster"), format!("{name}|{}", text(arguments, 1).to_ascii_lowercase())),
         };
         let user = String::from_utf8_lossy(&self.user).into_owned();
