@@ -53,7 +53,7 @@ fn no_member_may_stop_while_a_sidecar_has_the_former_secret() {
     wait_for("all sources", || (sidecar.info("proxy_sources") == "3").then_some(()));
     admin.await_well();
     admin.does("set cluster-secret second");
-    admin.says("status", 5, "serves a sidecar with the former secret");
+    admin.says("status", 5, "has a sidecar or Sentinel with the former secret");
     admin.says("ok-to-stop", 5, "NO");
     sidecar.kill();
     let _sidecar = proxy_only::start(&[trio.nodes[0].port], &["--cluster-secret", "second"]);

@@ -538,3 +538,17 @@ fn a_sentinel_follows_rename_command() {
     assert!(["SHUTDOWN", "ROLE"].iter().all(|name| client.run(name).is_error("ERR unknown command")));
     assert_eq!(client.run("PART").elements()[0].text(), "sentinel");
 }
+
+#[test]
+fn the_status_reports_a_voting_sentinel_with_the_former_secret() {
+    let _room = Room::take(4);
+    let first = start(&format!("{USERS}admin-port {}\n", free_port()), &[]);
+    let _second = start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]);
+    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", first.port);
+    let sentinels = [(); 2].map(|()| start(&lines, &["--sentinel"]));
+    let admin = Admin::of([&first]);
+    await_reply(sentinels[0].port, &format!("SENTINEL CKQUORUM {NAME}"), "OK ");
+    admin.await_well();
+    admin.does("set cluster-secret next");
+    admin.await_status(5, "Sentinel with the former secret");
+}

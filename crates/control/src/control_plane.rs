@@ -305,13 +305,12 @@ impl ControlPlane {
         &self.network.broadcast
     }
 
-    /// Whether a proxy-only node is connected with a former secret.
-    pub fn has_proxy_with_old_secret(&self) -> bool {
-        self.transport()
-            .and_then(Transport::links)
-            .iter()
-            .flatten()
-            .any(|link| link.node.is_proxy_only() && link.is_irreplaceable)
+    /// Whether a proxy-only or vote-only node is connected with a former secret. CONFIG SET reaches neither.
+    pub fn has_peer_with_old_secret(&self) -> bool {
+        let voters = self.home().status().voters;
+        let only_votes = |node| voters.values().any(|voter| voter.node == node && voter.is_vote_only);
+        let links = self.transport().and_then(Transport::links).unwrap_or_default();
+        links.iter().any(|link| link.has_old_secret && (link.node.is_proxy_only() || only_votes(link.node)))
     }
 
     /// The open connections to other nodes.

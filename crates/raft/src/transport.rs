@@ -133,9 +133,11 @@ pub struct PeerLink {
     pub since_ms: u64,
     /// How many bytes wait to be sent.
     pub queued_bytes: u64,
-    /// Whether the connection could not be opened again, as after a change of a certificate or of a firewall. The
-    /// connection of a proxy-only node is listed only if it has proved a former secret, and then has this flag.
+    /// Whether the connection could not be opened again, as after a change of a certificate or of a firewall.
     pub is_irreplaceable: bool,
+    /// Whether the other node has proved a former secret when it last connected. The connections of proxy-only nodes are
+    /// listed only in that case.
+    pub has_old_secret: bool,
 }
 
 /// The traffic that this node has sent to all peers, or received from them, since it started.

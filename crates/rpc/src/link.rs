@@ -262,6 +262,7 @@ impl Link {
             since_ms,
             queued_bytes: state.queued_bytes as u64,
             is_irreplaceable: state.is_irreplaceable,
+            has_old_secret: false,
         })
     }
 

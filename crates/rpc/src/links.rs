@@ -165,10 +165,10 @@ impl Transport for PeerLinks {
             is_outgoing: false,
             since_ms: *since_ms,
             queued_bytes: 0,
-            // A member tries its own connections.
-            is_irreplaceable: peer.node.is_proxy_only() && Some(peer.secret) != secret,
+            is_irreplaceable: false,
+            has_old_secret: Some(peer.secret) != secret,
         };
-        all.extend(admitted.values().map(incoming).filter(|link| !link.node.is_proxy_only() || link.is_irreplaceable));
+        all.extend(admitted.values().map(incoming).filter(|link| !link.node.is_proxy_only() || link.has_old_secret));
         Some(all)
     }
 

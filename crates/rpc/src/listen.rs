@@ -320,6 +320,10 @@ impl Admission {
     fn new(context: Arc<Context>, peer: PeerIdentity) -> Self {
         let mut admitted = context.admitted.lock();
         let number = admitted.last_key_value().map_or(0, |(last, _)| last + 1);
+        admitted
+            .values_mut()
+            .filter(|(known, _)| known.node == peer.node)
+            .for_each(|(known, _)| known.secret = peer.secret);
         admitted.insert(number, (peer, (context.config.wall_ms)()));
         drop(admitted);
         Self { context, number }

@@ -68,9 +68,10 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         let alone = problem("member", format!("has lost its last replica, {address}"), advice);
         found.push(Problem { allows_restart: true, ..alone });
     }
-    if would_lose_sidecar(node) {
-        let text = "serves a sidecar with the former secret, which could not connect after a restart".to_owned();
-        found.push(problem("member", text, "restart the sidecars with the new cluster-secret"));
+    if would_lose_peer(node) {
+        let text =
+            "has a sidecar or Sentinel with the former secret, which could not connect after a restart".to_owned();
+        found.push(problem("member", text, "restart the sidecars and Sentinels with the new cluster-secret"));
     }
     if leads && !node.config.users().has_writer() {
         let closed = problem("member", "has no user that may write".to_owned(), "allow one with ACL SETUSER");
@@ -174,9 +175,9 @@ fn of_tls_files(node: &Service) -> Option<Problem> {
     Some(problem("certificate", text.to_owned(), advice))
 }
 
-/// Whether a restart of this node would cut off a sidecar. With `cluster-secret-old` it keeps the former secret.
-pub(super) fn would_lose_sidecar(node: &Service) -> bool {
-    node.config.current().cluster_secret_old.is_empty() && node.control.has_proxy_with_old_secret()
+/// Whether a restart of this node would cut off a sidecar or a Sentinel. `cluster-secret-old` prevents that.
+pub(super) fn would_lose_peer(node: &Service) -> bool {
+    node.config.current().cluster_secret_old.is_empty() && node.control.has_peer_with_old_secret()
 }
 
 fn is_paused(node: &Service) -> bool {

@@ -48,10 +48,14 @@ pub(in crate::admin) fn warnings(node: &Service) -> impl Iterator<Item = Warning
             format!("the Sentinel {sentinel} is down, and no other Sentinel knows the master under the same name");
         warning("sentinel monitor", text, "give the other Sentinels that master name, if clients use it")
     });
-    let rotating = !node.config.current().cluster_secret_old.is_empty() && node.control.has_proxy_with_old_secret();
+    let rotating = !node.config.current().cluster_secret_old.is_empty() && node.control.has_peer_with_old_secret();
     let rotating = rotating.then(|| {
-        let text = "a sidecar has connected with cluster-secret-old".to_owned();
-        warning("cluster-secret-old", text, "restart the sidecars with the new secret before you remove that line")
+        let text = "a sidecar or Sentinel has connected with cluster-secret-old".to_owned();
+        warning(
+            "cluster-secret-old",
+            text,
+            "restart the sidecars and Sentinels with the new secret before you remove that line",
+        )
     });
     let open = (!node.config.current().requirepass.is_empty() && node.config.users().needs_no_login()).then(|| {
         let text = "clients need NO PASSWORD, because the rule nopass overrides requirepass".to_owned();
