@@ -2,8 +2,8 @@
 //! replace the values that its shard or all nodes have stored, so a restart does not undo a `CONFIG SET`.
 //!
 //! The file [`RECORD`] in `dir` has the line [`HEAD`], and then lines of a name and a value: those of the last start,
-//! followed by those of the last `CONFIG REWRITE`. Both count as unchanged, because a flag may override the file. A node
-//! without the record, such as a new or upgraded one, has no edits.
+//! followed by those that were in the file and in force since, as after `CONFIG REWRITE`. All count as unchanged, because
+//! a flag may override the file. A node without the record, such as a new or upgraded one, has no edits.
 
 use std::fs;
 use std::io;
@@ -82,16 +82,30 @@ impl Config {
 
     /// Records the settings of this start. Call it once the shard has the edits.
     pub fn record_shard_settings(&self) {
+        let _recording = self.shared.recording.lock();
         self.write_settings_record(&lines_of(&self.shared.initial));
         self.shared.shard_edits.lock().clear();
     }
 
     /// Records the settings that CONFIG REWRITE has written, if the node keeps a record.
     pub(crate) fn record_rewritten_settings(&self, written: &Settings) {
+        let _recording = self.shared.recording.lock();
         let Some(mut lines) = self.read_settings_record() else { return };
         let written = lines_of(written);
         lines.truncate(written.len());
         self.write_settings_record(&[lines, written].concat());
+    }
+
+    /// Records the edits in the `files` that the node has had at run time, `before` a change. Otherwise an edit that an
+    /// operator has also made by command would undo that change at the next start.
+    pub fn record_applied_edits(&self, files: &Settings, before: &Settings) {
+        let _recording = self.shared.recording.lock();
+        let Some(mut recorded) = self.read_settings_record() else { return };
+        let (had, has) = (lines_of(before), lines_of(&self.current()));
+        let is_superseded = |line: &String| had.contains(line) && !has.contains(line) && !recorded.contains(line);
+        let superseded: Vec<String> = lines_of(files).into_iter().filter(is_superseded).collect();
+        recorded.extend(superseded);
+        self.write_settings_record(&recorded);
     }
 
     fn settings_record_path(&self) -> PathBuf {

@@ -100,6 +100,8 @@ struct Shared {
     users: UserList,
     /// See [`Config::shard_edits`].
     shard_edits: Mutex<Vec<(&'static str, String)>>,
+    /// Held while the record of `edits.rs` changes.
+    recording: Mutex<()>,
     values: shared_values::SharedValues,
     /// On a proxy-only node: the values of a member, for CONFIG GET.
     member_settings: Mutex<Vec<(String, String)>>,
@@ -174,6 +176,7 @@ impl Config {
                 guards,
                 users,
                 shard_edits: Mutex::default(),
+                recording: Mutex::default(),
                 values: shared_values::SharedValues::default(),
                 member_settings,
             }),

@@ -1,9 +1,11 @@
 //! Gives the shard of a node the directives that an operator has changed in the node's configuration.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use node::Node;
 use node::config::{Config, ShardSettings};
+use tokio::sync::Notify;
 
 const RETRY_AFTER: Duration = Duration::from_millis(250);
 
@@ -30,5 +32,22 @@ pub(crate) async fn share_edits(node: &Node, config: &Config) {
                 "the shard keeps {name} {stored}, although this node is configured with {value}: CONFIG SET changes it"
             );
         }
+    }
+}
+
+/// Calls [`Config::record_applied_edits`] after each change. Never returns.
+pub(crate) async fn keep_recording(config: &Config) {
+    let changed = Arc::new(Notify::new());
+    let notifier = Arc::clone(&changed);
+    config.watch(move |_| notifier.notify_one());
+    let mut before = config.current();
+    loop {
+        changed.notified().await;
+        let now = config.current();
+        // The status reports a file that does not load.
+        if let Ok(Some(files)) = crate::next_start::read(config) {
+            config.record_applied_edits(&files, &before);
+        }
+        before = now;
     }
 }

@@ -28,7 +28,7 @@ pub(crate) fn check(config: &Config) -> io::Result<Settings> {
 }
 
 /// The settings of the next start; `None` if they cannot be known.
-fn read(config: &Config) -> anyhow::Result<Option<Settings>> {
+pub(crate) fn read(config: &Config) -> anyhow::Result<Option<Settings>> {
     let arguments = environment::arguments();
     let is_pipe = |file: &Path| fs::metadata(file).is_ok_and(|file| file.file_type().is_fifo());
     // A pipe can be read only once, and a new binary may know further directives.

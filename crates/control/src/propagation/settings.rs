@@ -46,6 +46,9 @@ pub async fn share_setting_edits(node: &ControlPlane) -> Result<(), NotDone> {
     let edits = node.config.shard_edits();
     if !edits.is_empty() {
         propose_by_leader(node, &node.home(), &edits).await?;
+        for (directive, value) in &edits {
+            tracing::info!(directive, value, "set for the shard by an edit of this node's configuration");
+        }
         node.config.record_shard_settings();
     }
     Ok(())
