@@ -386,7 +386,9 @@ fn swap_late(arguments: &[&str]) -> (Value, String) {
 
 #[test]
 fn a_link_that_stays_down_shows_its_age_and_a_backup_warns_of_it() {
-    let (server, backups) = (Server::start(&[]), Directory::new());
+    let backups = Directory::new();
+    let server =
+        Server::start(&["--admin-port", &free_port().to_string(), "--backup-dir", backups.path().to_str().unwrap()]);
     let warns = || {
         let (code, out, err) =
             Admin::offline().run(&format!("backup {} --from {}", backups.path().display(), address(server.port)));
@@ -399,4 +401,5 @@ fn a_link_that_stays_down_shows_its_age_and_a_backup_warns_of_it() {
         server.info("master_link_down_since_seconds").parse().ok().filter(|age: &i64| *age >= 3)
     });
     assert!(warns());
+    Admin::of([&server]).says("backup", 0, "is a replica without a link to its master");
 }

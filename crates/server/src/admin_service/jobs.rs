@@ -15,6 +15,7 @@ use crate::tools::run::{SOURCE_PASSWORD, SOURCE_USER};
 
 /// How much of a job's output is kept.
 const OUTPUT_BYTES_MAX: usize = 64 << 10;
+const WARNING: &str = "WARNING: ";
 
 /// Launches jobs as child processes of the running server binary.
 pub(crate) struct InstalledBinary(pub(crate) Config, pub(crate) Node);
@@ -129,10 +130,18 @@ impl Job for JobProcess {
         self.captured.drain(..self.captured.len().saturating_sub(OUTPUT_BYTES_MAX));
         let captured = String::from_utf8_lossy(&self.captured);
         if has_succeeded.is_some() {
-            // Log all lines, because the operation's status note keeps only the last one.
-            captured.lines().for_each(|line| tracing::info!("a job has ended with: {line}"));
+            // Log all lines, because the operation's status note keeps only the last one and the warnings.
+            for line in captured.lines() {
+                match line.starts_with(WARNING) {
+                    true => tracing::warn!("a job has ended with: {line}"),
+                    false => tracing::info!("a job has ended with: {line}"),
+                }
+            }
         }
-        (captured.lines().last().unwrap_or_default().trim_start_matches("cairn-server: ").to_owned(), has_succeeded)
+        let mut lines = captured.lines();
+        let last = lines.next_back().unwrap_or_default().trim_start_matches("cairn-server: ");
+        let warnings = lines.filter(|line| line.starts_with(WARNING) && !last.contains(line));
+        (std::iter::once(last).chain(warnings).collect::<Vec<_>>().join("; "), has_succeeded)
     }
 }
 
