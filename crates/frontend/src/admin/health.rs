@@ -137,7 +137,9 @@ fn of_source(node: &Service) -> Option<Problem> {
     let address = &source.address;
     let found = match source.failure() {
         Some(why) => {
-            let advice = format!("{why}; check masteruser, masterauth and the master, or send REPLICAOF NO ONE");
+            let advice = format!(
+                "{why}; check the master, masteruser and masterauth, and repeat REPLICAOF after a halt. Or send REPLICAOF NO ONE"
+            );
             problem("member", format!("cannot replicate from {address}"), &advice)
         }
         None => {

@@ -7,6 +7,8 @@ use crate::report::Report;
 
 const UNREPLICATED: &str = "Redis does not replicate every write to its type";
 const TIED_DISTANCES: &str = "a geo search with COUNT has no fixed order for equal distances in Redis";
+const ROUNDED_DISTANCES: &str = "the last digits of a distance depend on the math library of Redis";
+const MIXED_SCORES: &str = "a lexical range is undefined in Redis, unless all scores of the sorted set are equal";
 /// The most words of XADD from its key up to its id.
 const XADD_OPTIONS_MAX: usize = 11;
 
@@ -55,10 +57,14 @@ fn check_core_command(spec: &Spec, arguments: Arguments<'_>, database: u8, repor
         "GEORADIUS" | "GEORADIUSBYMEMBER" if has(b"COUNT") => {
             (value(b"STORE").or_else(|| value(b"STOREDIST")), TIED_DISTANCES)
         }
+        "GEOSEARCHSTORE" if has(b"STOREDIST") => (arguments.get(1), ROUNDED_DISTANCES),
+        "GEORADIUS" | "GEORADIUSBYMEMBER" => (value(b"STOREDIST"), ROUNDED_DISTANCES),
+        "ZRANGESTORE" if has(b"BYLEX") => (arguments.get(1), MIXED_SCORES),
+        "ZREMRANGEBYLEX" => (arguments.get(1), MIXED_SCORES),
         "XADD" | "XTRIM" if has(b"ACKED") && (has(b"MINID") || has(b"MAXLEN")) => {
             (arguments.get(1), "Redis does not replicate all that it trims with ACKED")
         }
-        "XCLAIM" => (arguments.get(1), "Redis does not replicate all delivery counts and idle consumers of a group"),
+        "XCLAIM" => (arguments.get(1), "Redis does not replicate all counters and idle consumers of a group"),
         _ => return check_restore(arguments, database, report),
     };
     key.into_iter().for_each(|key| report.add_inexact(database, key, reason));
@@ -92,6 +98,9 @@ mod tests {
             ("GEOSEARCHSTORE written places FROMLONLAT 1 2 BYRADIUS 3 km", false),
             ("GEORADIUS places 1 2 3 km COUNT 3 STOREDIST written", true),
             ("GEORADIUSBYMEMBER places a 3 km COUNT 3 STORE written", true),
+            ("GEORADIUS places 1 2 3 km STOREDIST written", true),
+            ("GEORADIUS places 1 2 3 km STORE written", false),
+            ("ZRANGESTORE written set [a [b BYLEX", true),
             ("XTRIM written MINID = 1 ACKED", true),
             ("XADD written 1 state acked", false),
             ("XCLAIM written group consumer 0 1-0", true),
