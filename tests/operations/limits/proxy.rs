@@ -63,8 +63,7 @@ fn many_proxy_clients_that_read_no_replies_end_no_node() {
 fn clients_of_sidecars() {
     let port = free_port();
     let arguments = ["--maxclients", "5", "--initial-members", &address(port)].map(str::to_owned);
-    let mut member = Server::launch(UNDER_LARGE_RLIMIT, port, Directory::new(), arguments.into());
-    member.cap_memory(GIB);
+    let member = Server::launch(UNDER_RLIMIT, port, Directory::new(), arguments.into());
     wait_for("a member", || answers(port).then_some(()));
     let mut own = member.client();
     let sidecar = proxy_only::start(&[port], &[]);
@@ -322,4 +321,22 @@ fn a_master_does_not_keep_the_last_request_of_each_idle_proxy_client() {
         assert_eq!(client.call(&[b"SISMEMBER", b"a", &member]), Value::Integer(0));
     }
     wait_for("free memory", || (allocated() < before + (CLIENTS * member.len() / 2) as u64).then_some(()));
+}
+
+#[test]
+fn a_value_that_its_master_has_no_memory_to_send_is_not_taken_for_missing() {
+    let mut cluster = cluster_of(UNDER_RLIMIT);
+    let [of_large, of_small] = ["a", "b"].map(|key| cluster.master_of(0, key));
+    let mut client = Client::connect(cluster.proxy_port(of_small));
+    for member in 0..20 {
+        assert_eq!(client.call(&[b"SADD", b"a", &vec![member; 1 << 20]]), Value::Integer(1));
+    }
+    assert_eq!(client.run("SADD b new"), Value::Integer(1));
+    super::headroom::cap_tightly(&mut cluster.list[of_large]);
+    wait_for("the limit", || cluster.client(of_large).run("DUMP a").is_error("OOM").then_some(()));
+    for line in ["SUNIONSTORE a a b", "SINTERCARD 2 a b", "COPY a c", "RENAME a b"] {
+        let reply = client.run(line);
+        assert!(reply.is_error("OOM"), "{line}: {reply:?}");
+    }
+    assert_eq!([client.run("SCARD a"), client.run("SCARD b")], [20, 1].map(Value::Integer));
 }

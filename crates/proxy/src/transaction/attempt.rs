@@ -156,6 +156,12 @@ impl<'t, 'a> Attempt<'t, 'a> {
         order.into_iter().map(next_reply).collect()
     }
 
+    /// Runs commands that no client has sent in this form, and that fail only for lack of resources. An error ends the
+    /// transaction, so that it is not taken for a missing key, and leaves no half of a change.
+    pub(super) async fn run_or_stop(&mut self, operations: Vec<(ShardId, Operation)>) -> Result<Vec<Bytes>, Stop> {
+        self.run(operations).await?.into_iter().map(Stop::at_error).collect()
+    }
+
     pub(super) async fn run_one(&mut self, shard: ShardId, operation: Operation) -> Result<Bytes, Stop> {
         Ok(self.run(vec![(shard, operation)]).await?.pop().expect("each command has a reply"))
     }

@@ -79,7 +79,7 @@ pub(super) async fn move_elements(attempt: &mut Attempt<'_, '_>, command: Comman
     let count = moved.len().to_string();
     let pop = command.derive([if options.is_from_left { b"LPOP" } else { b"RPOP" }, source, count.as_bytes()]);
     let push = command.derive([if options.is_to_left { b"LPUSH" } else { b"RPUSH" }, target].into_iter().chain(pushed));
-    attempt.run(vec![(from, pop), (to, push)]).await?;
+    attempt.run_or_stop(vec![(from, pop), (to, push)]).await?;
     Ok(encode(command.operation, |reply| {
         if options.replies_array {
             reply.array(moved.len());
@@ -104,7 +104,7 @@ pub(super) async fn move_member(attempt: &mut Attempt<'_, '_>, command: Command<
     }
     if count_of(&found[2]) == Some(1) {
         let (remove, add) = (command.derive([b"SREM", source, member]), command.derive([b"SADD", target, member]));
-        attempt.run(vec![(from, remove), (to, add)]).await?;
+        attempt.run_or_stop(vec![(from, remove), (to, add)]).await?;
     }
     Ok(found[2].clone())
 }

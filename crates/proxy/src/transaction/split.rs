@@ -67,6 +67,10 @@ pub(super) async fn run_on_each_shard(
     }
     let merge = Merge::of_split(merge, &keys, shares.iter().map(|(_, positions)| positions));
     let replies = attempt.run(shares.iter().map(|(shard, at)| (*shard, with_keys(command, at))).collect()).await?;
+    // A write must not stay on some of its shards.
+    if command.spec.is_write() && !replies.iter().all(|reply| is_error(reply)) {
+        replies.iter().try_for_each(|reply| Stop::at_error(reply.clone()).map(drop))?;
+    }
     Ok(encode(command.operation, |reply| merge.write(&replies, 0, reply)))
 }
 
@@ -81,7 +85,7 @@ pub(super) async fn run_if_all_succeed(attempt: &mut Attempt<'_, '_>, command: C
     let trials = parts.iter().map(|(shard, part)| (*shard, Operation { is_trial: true, ..part.clone() })).collect();
     let mut replies = attempt.run(trials).await?;
     if replies.iter().all(|reply| count_of(reply) == Some(1)) {
-        replies = attempt.run(parts).await?;
+        replies = attempt.run_or_stop(parts).await?;
     }
     Ok(encode(command.operation, |reply| Merge::Least.write(&replies, 0, reply)))
 }
@@ -97,7 +101,7 @@ pub(super) async fn run_unless_any_fails(attempt: &mut Attempt<'_, '_>, command:
     if let Some(error) = attempt.run(trials).await?.into_iter().find(|reply| is_error(reply)) {
         return Ok(error);
     }
-    let replies = attempt.run(parts).await?;
+    let replies = attempt.run_or_stop(parts).await?;
     Ok(encode(command.operation, |reply| Merge::Last.write(&replies, 0, reply)))
 }
 

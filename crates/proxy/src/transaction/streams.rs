@@ -81,7 +81,7 @@ pub(super) async fn read(attempt: &mut Attempt<'_, '_>, command: Command<'_>) ->
     if limits.total_count.min(limits.total_bytes) < Limits::NONE {
         replies = read_within(attempt, command, &shares, limits).await?;
     } else if command.spec.is_write() {
-        replies = attempt.run(shares.iter().map(|share| part(share, false)).collect()).await?;
+        replies = attempt.run_or_stop(shares.iter().map(|share| part(share, false)).collect()).await?;
     }
     let count = replies.iter().map(|reply| streams_of(reply).0).sum();
     Ok(encode(command.operation, |reply| {
@@ -113,7 +113,7 @@ async fn read_within(
         ];
         let options: Vec<String> =
             options.iter().flat_map(|(name, value)| [(*name).to_owned(), value.to_string()]).collect();
-        let reply = attempt.run_one(*shard, with_streams(command, positions, &options)).await?;
+        let reply = Stop::at_error(attempt.run_one(*shard, with_streams(command, positions, &options)).await?)?;
         let (_, streams) = streams_of(&reply);
         let count = entry_count(streams, command.operation.protocol);
         left.total_count = left.total_count.saturating_sub(count);
@@ -141,7 +141,12 @@ pub(super) async fn with_last_ids(
         lookups.push((attempt.shard_of(key)?, command.derive([b"XREVRANGE", key, b"+", b"-", b"COUNT", b"1"])));
     }
     let last_id = |reply: &Bytes| bulk_of(&reply.slice_ref(line(line(reply, b'*')?.1, b'*')?.1));
-    let ids: Vec<Option<Bytes>> = attempt.run(lookups).await?.iter().map(last_id).collect();
+    let replies = attempt.run(lookups).await?;
+    // The command itself reports a wrong type, after any error in its arguments.
+    if let Some(error) = replies.iter().find(|reply| is_error(reply) && !reply.starts_with(b"-WRONGTYPE")) {
+        return Err(Stop::Refused(error.clone()));
+    }
+    let ids: Vec<Option<Bytes>> = replies.iter().map(last_id).collect();
     let mut words: Vec<&[u8]> = arguments.iter().collect();
     positions.iter().zip(&ids).for_each(|(position, id)| words[*position] = id.as_deref().unwrap_or(b"0-0"));
     Ok(Some(command.derive(words)))

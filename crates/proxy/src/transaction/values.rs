@@ -12,7 +12,7 @@ use resp::ArgumentRanges;
 use shard::{EventOverride, Operation, REPLY_BYTES_MIN};
 
 use super::attempt::Attempt;
-use super::command::{Command, is_error, scratch_keyspace};
+use super::command::{Command, scratch_keyspace};
 use super::moves::bulks_of;
 use super::sender::{bulk_of, count_of};
 use super::{BYTES_MAX, KEYS_MAX, NO_MEMORY_IN_PROXY, Stop, TOO_MANY_BYTES, TOO_MANY_KEYS};
@@ -105,7 +105,7 @@ impl Copies<'_> {
             reads.push((shard, self.on(*database, [if *needs_value { &b"DUMP"[..] } else { b"EXISTS" }, key])));
             reads.push((shard, self.on(*database, [&b"PEXPIRETIME"[..], key])));
         }
-        let replies = attempt.run(reads).await?;
+        let replies = attempt.run_or_stop(reads).await?;
         self.fetched_bytes += replies.iter().map(Bytes::len).sum::<usize>();
         if self.fetched_bytes > BYTES_MAX {
             return Err(Stop::refused(TOO_MANY_BYTES));
@@ -115,7 +115,7 @@ impl Copies<'_> {
                 let expires_at_ms = count_of(expiry).unwrap_or_default().to_string();
                 let restore = self
                     .on(*database, [&b"RESTORE"[..], key, expires_at_ms.as_bytes(), &payload, b"ABSTTL", b"REPLACE"]);
-                check(self.run_here(&restore)?)?;
+                Stop::at_error(self.run_here(&restore)?)?;
             } else if count_of(value) == Some(1) {
                 let context = Context::of_entry(usize::from(*database), NOW_MS, 0);
                 self.keyspace.put(&context, key, Value::String(Vec::new(), false), None);
@@ -158,7 +158,7 @@ impl Copies<'_> {
             let expiry = self.keyspace.expires_at_ms(&Context::of_entry(*database, NOW_MS, 0), key);
             let expires_at_ms = expiry.flatten().unwrap_or_default().to_string();
             let database = u8::try_from(*database).expect("there are 16 databases");
-            let write = match bulk_of(&self.run_here(&self.on(database, [&b"DUMP"[..], key]))?) {
+            let write = match bulk_of(&Stop::at_error(self.run_here(&self.on(database, [&b"DUMP"[..], key]))?)?) {
                 Some(payload) => {
                     self.on(database, [&b"RESTORE"[..], key, expires_at_ms.as_bytes(), &payload, b"ABSTTL", b"REPLACE"])
                 }
@@ -168,11 +168,6 @@ impl Copies<'_> {
             let event = of_key.find_map(|event| EventOverride::named(event.name));
             writes.push((attempt.shard_of(key)?, Operation { event, ..write }));
         }
-        attempt.run(writes).await?.into_iter().try_for_each(check)
+        attempt.run_or_stop(writes).await.map(drop)
     }
-}
-
-/// Ends the transaction if a value was not accepted.
-fn check(reply: Bytes) -> Result<(), Stop> {
-    if is_error(&reply) { Err(Stop::Refused(reply)) } else { Ok(()) }
 }
