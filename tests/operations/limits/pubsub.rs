@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::stated::{GIB, capped_cluster};
+use super::stated::{GIB, capped_cluster, cluster_of};
 use crate::cluster::proxy_only;
-use crate::harness::{Client, Server, Value, wait_for};
+use crate::harness::server::UNDER_RLIMIT;
+use crate::harness::{Client, Server, Value, wait_for, wire};
 
 /// The sizes of the messages for a paused node. The first message is in flight, and the next two exceed the buffer of
 /// 32 MB. They are few and large, because the link to a paused node breaks within two seconds, which empties the buffer.
@@ -97,4 +98,22 @@ fn a_pipeline_that_meets_many_patterns_lets_other_clients_in() {
         stats.split_once("cmdstat_publish:calls=")?.1.split(',').next()?.parse().ok()
     });
     assert!(first_seen < PUBLISHED);
+}
+
+#[test]
+fn a_node_refuses_the_subscriptions_whose_names_it_could_not_send() {
+    const NAMES: usize = 100;
+    let mut cluster = cluster_of(UNDER_RLIMIT);
+    super::headroom::cap_tightly(&mut cluster.list[0]);
+    // INFO makes the node measure its memory.
+    let mut client = cluster.client(0);
+    client.run("INFO memory");
+    let is_refused = (0..100).any(|round| {
+        let names: Vec<String> = (0..NAMES).map(|name| format!("{round}:{name:05000}")).collect();
+        let words: Vec<&[u8]> = [&b"SUBSCRIBE"[..]].into_iter().chain(names.iter().map(String::as_bytes)).collect();
+        client.send(&wire::encode(&words)).expect("the node reads");
+        (0..NAMES).any(|_| client.reply().expect("the node lives").is_error("OOM"))
+    });
+    assert!(is_refused);
+    assert!(cluster.list.iter_mut().all(|node| node.process().ended().is_none()));
 }

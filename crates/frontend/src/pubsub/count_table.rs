@@ -51,6 +51,11 @@ impl CountTable {
         self.bytes == 0
     }
 
+    /// The size of an update with all counts.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(super) const fn is_incomplete(&self) -> bool {
         self.is_incomplete
     }

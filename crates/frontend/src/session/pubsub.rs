@@ -10,6 +10,16 @@ use crate::client::registry::ChangeSource;
 use crate::peers;
 use crate::pubsub::{CountTable, Subscriptions, may_get_events};
 
+const NO_MEMORY: &str = "OOM the node has no memory for more subscriptions";
+/// About what a subscription takes in all tables and in its confirmation, besides its name.
+const SUBSCRIPTION_BYTES: usize = 512;
+/// How often a name is copied when it is stored, or sent to another member.
+const NAME_COPIES: usize = 5;
+/// The counts are rarely sent in full to more members at once.
+const PUSHES_MAX: usize = 4;
+/// A full node still takes subscriptions that need less than this.
+const UNCHECKED_BYTES: usize = 8 << 20;
+
 impl Session {
     /// Runs a Pub/Sub command, either directly or from EXEC.
     pub(super) fn pubsub_command(&self, command: PubSubCommand, arguments: Arguments<'_>, reply: &mut Reply) -> Next {
@@ -18,6 +28,7 @@ impl Session {
             PubSubCommand::Subscribe(Subscribed::ShardedChannel) if self.multi.is_running() => {
                 reply.error("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client");
             }
+            PubSubCommand::Subscribe(_) if !self.has_memory_to_subscribe(arguments) => reply.error(NO_MEMORY),
             PubSubCommand::Subscribe(to) => {
                 subscriptions.add(to, arguments.iter().skip(1), reply);
                 if self.proxy.is_proxy_client() || !self.node.control.broadcast().interest.receives_all() {
@@ -75,6 +86,17 @@ impl Session {
             PubSubCommand::Help => commands::write_help("PUBSUB", reply),
         }
         Next::Command
+    }
+
+    /// Whether the node could store these names, and send all of its counts to the other members.
+    fn has_memory_to_subscribe(&self, arguments: Arguments<'_>) -> bool {
+        let table_bytes = self.node.notifier.subscriber_index.cluster_counts.own.lock().bytes();
+        let new_bytes = arguments.raw().len();
+        let bytes = |pushes| {
+            NAME_COPIES * (new_bytes + pushes * (table_bytes + new_bytes)) + SUBSCRIPTION_BYTES * arguments.len()
+        };
+        let fits = |bytes| bytes < UNCHECKED_BYTES || self.node.stats.memory.has_room_for_buffer(bytes);
+        fits(bytes(PUSHES_MAX)) || fits(bytes(control::other_members(&self.node.control).len()))
     }
 
     /// For a proxy client: reads the subscriber counts of all nodes. They lack this node's own subscribers while a
