@@ -80,6 +80,7 @@ fn a_follower_that_differs_is_named_fenced_and_replaced() {
     admin.says("check", 5, &format!("- {name} differs from its master in at least 1 key\n    order\n"));
     admin.await_status(5, &format!("`cairn-admin resync {name}`"));
     admin.says(&format!("ok-to-stop {}", address(trio.nodes[healthy].port)), 5, "NO");
+    admin.says(&format!("failover {name}"), 1, "differs from its master");
     assert!(page(port_of(&trio.nodes[odd], "http-port"), "/readyz").1.contains("differs"));
     assert_eq!([odd, healthy].map(|at| trio.nodes[at].info("replica_announced")), ["0", "1"], "for Sentinels");
     assert!(trio.nodes[odd].client().run("BGREWRITEAOF").text().contains("started"));

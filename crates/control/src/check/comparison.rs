@@ -100,6 +100,7 @@ impl Comparison<'_> {
             findings.push(Finding { member: member.clone(), verdict: self.difference(member).await });
         }
         let before = self.replica.shard.checks.record();
+        let had_witnesses = before.as_ref().is_some_and(|before| before.is_complete || before.differing.len() > 1);
         let before = |id| before.as_ref()?.is_fenced(self.group.id(), id);
         let record = CheckRecord {
             group: self.group.id(),
@@ -109,7 +110,7 @@ impl Comparison<'_> {
             version: DIGEST_VERSION,
             digest,
             is_complete: digests.iter().all(|(_, digest)| digest.is_some()),
-            differing: differing((digests[0].0, digest), &digests[1..], before),
+            differing: differing((digests[0].0, digest), &digests[1..], had_witnesses, before),
         };
         (findings, Some(record))
     }
@@ -215,12 +216,19 @@ impl Poll {
 ///
 /// If the check before has blamed today's leader, its reference differs from this leader. So a follower that it has
 /// not blamed counts as differing until it is compared again.
+///
+/// `had_witnesses` means that the check before has compared enough followers. If none of them agreed with the leader, one
+/// that agrees now is a copy of the leader, and proves nothing.
 fn differing(
     (leader, of_leader): (ReplicaId, u64),
     followers: &[(ReplicaId, Option<u64>)],
+    had_witnesses: bool,
     before: impl Fn(ReplicaId) -> Option<bool>,
 ) -> Vec<(ReplicaId, bool)> {
-    let is_confirmed = followers.iter().any(|(_, digest)| *digest == Some(of_leader));
+    let is_disputed = had_witnesses
+        && before(leader).is_none()
+        && followers.iter().any(|(replica, _)| before(*replica) == Some(false));
+    let is_confirmed = !is_disputed && followers.iter().any(|(_, digest)| *digest == Some(of_leader));
     let state = |(replica, digest): &(ReplicaId, Option<u64>)| match digest {
         None => Some((*replica, before(*replica).or_else(|| before(leader).map(|_| is_confirmed))?)),
         Some(digest) => (*digest != of_leader).then(|| (*replica, is_confirmed || before(*replica) == Some(true))),
@@ -236,7 +244,9 @@ mod tests {
     fn a_follower_is_fenced_only_if_another_one_agrees_with_the_leader() {
         let (one, two) = (ReplicaId(1), ReplicaId(2));
         let found = |first, second, before: Option<bool>| {
-            differing((ReplicaId(0), 7), &[(one, first), (two, second)], |replica| before.filter(|_| replica == two))
+            differing((ReplicaId(0), 7), &[(one, first), (two, second)], false, |replica| {
+                before.filter(|_| replica == two)
+            })
         };
         assert_eq!(found(Some(7), Some(8), None), [(two, true)]);
         assert_eq!(found(Some(8), Some(8), None), [(one, false), (two, false)]);
@@ -247,10 +257,19 @@ mod tests {
     }
 
     #[test]
+    fn a_new_copy_of_a_disputed_leader_fences_nobody() {
+        let [leader, old, new] = [0, 1, 2].map(ReplicaId);
+        let found = |had_witnesses| {
+            differing((leader, 7), &[(old, Some(8)), (new, Some(7))], had_witnesses, |id| (id == old).then_some(false))
+        };
+        assert_eq!([found(true), found(false)], [[(old, false)], [(old, true)]]);
+    }
+
+    #[test]
     fn an_absent_master_that_differed_from_all_others_is_fenced() {
         let [leader, follower, former] = [0, 1, 2].map(ReplicaId);
         let found = |digest| {
-            differing((leader, 7), &[(follower, digest), (former, None)], |replica| {
+            differing((leader, 7), &[(follower, digest), (former, None)], true, |replica| {
                 (replica != former).then_some(false)
             })
         };

@@ -37,6 +37,11 @@ pub(crate) async fn failover(node: &Service, request: NodeRequest) -> CallResult
         "replica" | "" => (),
         _ => return Err("ERR The role is master or replica".into()),
     }
+    let copy_on = |node: &Node| {
+        let shard = cluster.shards.iter().find(|shard| shard.id == node.shard)?;
+        shard.replicas.iter().find(|copy| copy.node == node.id)
+    };
+    let is_fenced = |node: &Node| copy_on(node).is_some_and(|copy| copy.differs && copy.is_impaired);
     let next = match &*named.role {
         "replica" => responsive_node(&cluster, &named.id)?,
         _ => {
@@ -51,9 +56,12 @@ pub(crate) async fn failover(node: &Service, request: NodeRequest) -> CallResult
                 _ => "add one with `cairn-admin join --replica-of`",
             };
             let none = || ErrorLine::err(format!("{} has no replica that answers: {advice}", named.address));
-            cluster.nodes.iter().find(is_fit).ok_or_else(none)?
+            cluster.nodes.iter().filter(is_fit).min_by_key(|other| is_fenced(other)).ok_or_else(none)?
         }
     };
+    if is_fenced(next) {
+        return Err(ErrorLine::err(format!("{} differs from its master: `cairn-admin resync` it first", next.address)));
+    }
     if next.is_draining {
         return Err(ErrorLine::err(format!("{} is drained: cancel that first", next.address)));
     }
