@@ -99,14 +99,17 @@ pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
     cluster.shards.iter().chain(&cluster.metadata).filter_map(reason).chain(by_setting).collect()
 }
 
-/// Whether one of these voters reaches enough of them to be elected by a group of `voter_count`.
+/// Whether one of these voters reaches enough of them to be elected by a group of `voter_count`. Both directions
+/// count, because either side may have the longer log.
 fn can_elect(cluster: &Cluster, voters: &[&Replica], voter_count: usize) -> bool {
     let reaches = |one: &Replica, other: &Replica| {
         let process = cluster.node(&one.node).ok().and_then(|node| node.process.as_ref());
         process.is_none_or(|process| !process.unreached_nodes.contains(&other.node))
     };
     let ready = || voters.iter().filter(|voter| voter.is_up_to_date());
-    ready().any(|candidate| 2 * ready().filter(|other| reaches(candidate, other)).count() > voter_count)
+    ready().any(|candidate| {
+        2 * ready().filter(|other| reaches(candidate, other) && reaches(other, candidate)).count() > voter_count
+    })
 }
 
 impl Replica {

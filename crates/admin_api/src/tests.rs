@@ -178,10 +178,9 @@ fn a_node_in_the_minority_does_not_let_a_node_of_the_majority_stop() {
 #[test]
 fn a_node_must_keep_running_while_the_others_do_not_reach_each_other() {
     let mut cluster = cluster(0);
-    for (at, other) in [(1, 2), (2, 1)] {
-        let unreached_nodes = vec![cluster.nodes[other].id.clone()];
-        cluster.nodes[at].process = Some(Process { unreached_nodes, ..Process::default() });
-    }
+    // One direction is enough.
+    let unreached_nodes = vec![cluster.nodes[2].id.clone()];
+    cluster.nodes[1].process = Some(Process { unreached_nodes, ..Process::default() });
     let reasons = [0, 1].map(|at| needed_for_majority(&cluster, &cluster.nodes[at]).concat());
     assert_eq!(reasons, ["the other voters of shard a do not reach each other", ""]);
     assert!(missing_redundancy(&cluster).is_some_and(|problem| problem.text.contains("does not reach")));
