@@ -142,3 +142,17 @@ fn an_edit_that_was_also_made_by_command_does_not_undo_a_later_command() {
         server.process().output().contains("the shard keeps maxmemory 9000000").then_some(())
     });
 }
+
+#[test]
+fn a_damaged_record_is_no_edit() {
+    let mut trio = Trio::start(&["--maxmemory", "5000000"]);
+    let leader = trio.leader();
+    let server = &mut trio.nodes[leader];
+    assert_eq!(server.client().run("CONFIG SET maxmemory 9000000"), Value::ok());
+    let record = server.directory().join("data/configured-settings");
+    let text = wait_for("the record", || std::fs::read_to_string(&record).ok());
+    server.kill();
+    std::fs::write(record, text.replace("5000000", "5000001")).unwrap();
+    server.restart();
+    wait_for("the stored value", || server.process().output().contains("keeps maxmemory 9000000").then_some(()));
+}

@@ -5,7 +5,6 @@
 //! followed by those that were in the file and in force since, as after `CONFIG REWRITE`. All count as unchanged, because
 //! a flag may override the file. A node without the record, such as a new or upgraded one, has no edits.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -13,8 +12,7 @@ use shard::ShardSettings;
 
 use crate::directives::shared::of_all_nodes;
 use crate::params::{DirectiveScope, Param, params};
-use crate::rewrite::replace_or_remove;
-use crate::{Config, Settings};
+use crate::{Config, Settings, records};
 
 const RECORD: &str = "configured-settings";
 const HEAD: &str = "# Cairn configured settings 1\n";
@@ -24,7 +22,7 @@ type Pair = (&'static str, String);
 
 /// Makes the next start in `dir` apply all directives of its configuration.
 pub(crate) fn clear_record(dir: &Path) -> io::Result<()> {
-    replace_or_remove(&dir.join(RECORD), HEAD.as_bytes())
+    records::write(&dir.join(RECORD), HEAD.as_bytes())
 }
 
 fn shared_pairs(settings: &Settings) -> impl Iterator<Item = Pair> {
@@ -113,13 +111,13 @@ impl Config {
     }
 
     fn read_settings_record(&self) -> Option<Vec<String>> {
-        let text = fs::read_to_string(self.settings_record_path()).ok()?;
+        let text = String::from_utf8(records::read(&self.settings_record_path())?).ok()?;
         Some(text.strip_prefix(HEAD)?.split_inclusive('\n').map(str::to_owned).collect())
     }
 
     fn write_settings_record(&self, lines: &[String]) {
         let path = self.settings_record_path();
-        if let Err(why) = replace_or_remove(&path, [HEAD, &lines.concat()].concat().as_bytes()) {
+        if let Err(why) = records::write(&path, [HEAD, &lines.concat()].concat().as_bytes()) {
             tracing::warn!("{} is outdated, so the next start may undo a CONFIG SET: {why}", path.display());
         }
     }

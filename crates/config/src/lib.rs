@@ -23,6 +23,7 @@ mod files;
 mod load;
 mod params;
 mod proxy_port;
+mod records;
 mod rewrite;
 mod settings;
 mod shared_values;

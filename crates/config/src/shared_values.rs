@@ -10,13 +10,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use parking_lot::Mutex;
 
 use crate::directives::shared::of_all_nodes;
-use crate::rewrite::replace_or_remove;
-use crate::{Config, Plan, words};
+use crate::{Config, Plan, records, words};
 
 const FILE: &str = "shared-settings";
 const HEAD: &[u8] = b"# Cairn shared settings 1\n";
@@ -144,7 +142,7 @@ impl Config {
         let _saving = self.shared.values.saving.lock();
         let Some(text) = self.shared.values.state.lock().unsaved(cluster) else { return };
         let path = self.shared_values_path();
-        if replace_or_remove(&path, &text).is_err() || !path.exists() {
+        if records::write(&path, &text).is_err() || !path.exists() {
             tracing::warn!("{} cannot be written: the next start gets these settings from other nodes", path.display());
         }
         self.shared.values.state.lock().saved = Some(text);
@@ -153,10 +151,7 @@ impl Config {
     /// Applies the saved values, or the edits that replace them.
     pub(crate) fn load_shared_values(&self, edits: Vec<(&'static str, String)>, now_ms: u64) {
         let path = self.shared_values_path();
-        let text = match fs::read(&path) {
-            Err(why) if why.kind() == io::ErrorKind::NotFound => HEAD.to_vec(),
-            read => read.unwrap_or_default(),
-        };
+        let text = records::read(&path).unwrap_or_else(|| HEAD.to_vec());
         let saved = parse(&text).unwrap_or_else(|| {
             tracing::warn!("{} cannot be read: the node gets these settings from other nodes", path.display());
             Vec::new()

@@ -5,13 +5,11 @@
 //! record, such as a new or upgraded one, has no edits. A restored one has the line [`RESTORED`] instead: it keeps the users
 //! of the backup, unless they would open a server that its files protect.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use acl::Users;
 
-use crate::rewrite::replace_or_remove;
-use crate::{Config, Settings};
+use crate::{Config, Settings, records};
 
 /// The name of the file in `dir` that records the users of the configuration.
 const USER_RECORD: &str = "configured-users";
@@ -25,7 +23,7 @@ fn requirepass_line(password: &[u8]) -> Vec<u8> {
 
 /// Records that the users in `dir` come from a backup.
 pub(crate) fn record_restored_users(dir: &Path) -> std::io::Result<()> {
-    replace_or_remove(&dir.join(USER_RECORD), RESTORED)
+    records::write(&dir.join(USER_RECORD), RESTORED)
 }
 
 /// What this process has done with the record.
@@ -60,7 +58,7 @@ impl Config {
             true => !settings.users.needs_no_login(),
             false => self.users().needs_no_login(),
         };
-        if has_default_password && fs::read(self.record_path()).is_ok_and(|record| record == RESTORED) {
+        if has_default_password && records::read(&self.record_path()).is_some_and(|record| record == RESTORED) {
             // The users of the backup may be unknown until the node has loaded its data.
             let names = vec![settings.users.default_user().name().to_vec()];
             let edits = Edits { users: settings.users.clone(), names, password: None, only_closes: true };
@@ -90,7 +88,7 @@ impl Config {
     /// A new `requirepass` that would have no effect by itself. Removing the directive is no edit. A password in the
     /// user's line takes precedence, unless the old `requirepass` worked too, as after ACL SAVE.
     fn edited_requirepass(&self, settings: &Settings) -> Option<Vec<u8>> {
-        let record = fs::read(self.record_path()).ok()?;
+        let record = records::read(&self.record_path())?;
         let lines = record.split_inclusive(|byte| *byte == b'\n');
         let recorded: Vec<_> = lines.filter(|line| line.starts_with(REQUIREPASS)).collect();
         let password = &settings.requirepass;
@@ -173,7 +171,7 @@ impl Config {
     }
 
     fn read_record(&self) -> Option<Users> {
-        let record = fs::read(self.record_path()).ok()?;
+        let record = records::read(&self.record_path())?;
         let lines = record.strip_prefix(HEAD)?.split_inclusive(|byte| *byte == b'\n');
         Users::stored(&lines.filter(|line| !line.starts_with(REQUIREPASS)).collect::<Vec<_>>().concat()).ok()
     }
@@ -182,7 +180,7 @@ impl Config {
         let path = self.record_path();
         let of_start = requirepass_line(&self.shared.initial.requirepass);
         let of_file = requirepass_line(&self.shared.users.file_requirepass.lock());
-        if let Err(why) = replace_or_remove(&path, &[HEAD, &of_start, &of_file, &users.file()].concat()) {
+        if let Err(why) = records::write(&path, &[HEAD, &of_start, &of_file, &users.file()].concat()) {
             tracing::warn!("{} is outdated, so the next start may undo changes of users: {why}", path.display());
         }
     }
