@@ -89,21 +89,19 @@ fn call_reader(
 ) -> CommandResult {
     let Handler::Read(read) = spec.handler else { unreachable!("{} does not read", spec.name) };
     let at = first_argument(spec, arguments);
-    match read {
-        Reader::Core(read) => read(keyspace, &mut Args::new(arguments, at), context, reply),
-        Reader::Module(read) => {
-            read(keyspace, &mut module_api::Args::new(arguments, at), context, reply).map_err(CommandError::Module)
-        }
+    let result = match read {
+        Reader::Core(read) => return read(keyspace, &mut Args::new(arguments, at), context, reply),
+        Reader::Module(read) => read(keyspace, &mut module_api::Args::new(arguments, at), context, reply),
         Reader::Query(query) => {
             let host = crate::query::InPlace { working_bytes_max: context.working_bytes_max };
-            let result = crate::query::run(query, keyspace, arguments, context, &host, reply);
-            if result == Err(DataError::NoMemory.into()) {
-                // Callers learn of a lack of memory from the context.
-                _ = context.allocate(usize::MAX);
-            }
-            result.map_err(CommandError::Module)
+            crate::query::run(query, keyspace, arguments, context, &host, reply)
         }
+    };
+    if result == Err(DataError::NoMemory.into()) {
+        // Callers learn of a lack of memory from the context.
+        _ = context.allocate(usize::MAX);
     }
+    result.map_err(CommandError::Module)
 }
 
 #[inline]

@@ -148,12 +148,21 @@ impl Workspace {
     }
 
     /// Runs a command whose keys were copied, and keeps it as a write if it has changed anything.
-    pub fn run(&mut self, operation: &Operation, (spec, arguments): (&Spec, Arguments<'_>), reply: &mut Reply) {
+    ///
+    /// # Errors
+    /// If a write lacks working memory. The transaction must end then, as it does on one shard.
+    pub fn run(
+        &mut self,
+        operation: &Operation,
+        (spec, arguments): (&Spec, Arguments<'_>),
+        reply: &mut Reply,
+    ) -> Result<(), keyspace::DataError> {
         self.seed = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let context = self.context_of(operation);
         reply.set_protocol(operation.protocol);
         if !spec.is_write() {
-            return commands::run_read(spec, &self.keyspace, arguments, &context, reply);
+            commands::run_read(spec, &self.keyspace, arguments, &context, reply);
+            return Ok(());
         }
         if operation.is_trial {
             self.keyspace.begin_undo();
@@ -171,6 +180,7 @@ impl Workspace {
                 (self.grown_bytes + self.keyspace.allocated_bytes() as u64).saturating_sub(bytes_before as u64);
             self.part.writes.push((self.seed, operation.clone()));
         }
+        context.check_memory()
     }
 
     /// An upper estimate of the memory that a command needs beyond its length. Its keys must have been copied.

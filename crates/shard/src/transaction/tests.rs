@@ -56,7 +56,7 @@ fn run(workspace: &mut Workspace, data: &Data, operation: &Operation) -> Result<
     let (mut ranges, mut reply) = (ArgumentRanges::default(), Reply::new(Protocol::Resp2));
     let command = operation.parse(&mut ranges).unwrap();
     workspace.open_keys_of(data, 0, command, true)?;
-    workspace.run(operation, command, &mut reply);
+    workspace.run(operation, command, &mut reply).unwrap();
     Ok(text(reply))
 }
 

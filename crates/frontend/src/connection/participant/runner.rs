@@ -137,7 +137,8 @@ impl Runner {
         }
         let before = replies.len();
         commands::catch_panic(|| workspace.run(operation, command, replies))
-            .ok_or(Failure::Error(commands::PANICKED))?;
+            .ok_or(Failure::Error(commands::PANICKED))?
+            .map_err(|_| Failure::Error(NODE_OOM))?;
         if replies.len() > shard::COMMAND_BYTES_MAX {
             return Err(Failure::Error(TOO_MANY_REPLY_BYTES));
         }
