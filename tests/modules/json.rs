@@ -56,3 +56,14 @@ fn input_past_the_limits_is_refused_and_changes_nothing() {
     assert!(client.call(&[b"EVAL", script, b"0", recursive.as_bytes()]).text().contains("recursion limit"));
     assert_eq!(client.run("DEBUG DIGEST"), digest);
 }
+
+#[test]
+fn a_query_fails_if_a_returned_path_takes_too_many_steps() {
+    let server = Server::start(&[]);
+    let client = &mut server.client();
+    let deep = format!("JSON.SET deep $ {}1{}", "[".repeat(100), "]".repeat(100));
+    super::run_all(client, &["FT.CREATE index ON JSON SCHEMA $.n NUMERIC", &deep]);
+    for query in ["FT.SEARCH index * RETURN", "FT.AGGREGATE index * LOAD"] {
+        refuses(client, &format!("{query} 1 ${}", "..*".repeat(20)), "too many steps");
+    }
+}

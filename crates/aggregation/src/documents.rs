@@ -1,5 +1,7 @@
 //! The input of a pipeline.
 
+use module_api::Outcome;
+
 use crate::Value;
 
 /// The matching documents of one shard. A row is a position in their default order.
@@ -20,7 +22,7 @@ pub trait Documents {
     fn yielded(&self) -> Vec<String>;
 
     /// The value of a property, or `None` if the document lacks it.
-    fn value(&self, row: usize, column: Column) -> Option<Value>;
+    fn value(&self, row: usize, column: Column) -> Outcome<Option<Value>>;
 
     /// The properties that `LOAD *` adds.
     fn all_fields(&self, row: usize) -> Vec<(Vec<u8>, Value)>;

@@ -62,7 +62,7 @@ impl Record {
         budget: &Budget<'_>,
     ) -> Outcome {
         for load in loads {
-            let value = documents.value(self.row, load.column);
+            let value = documents.value(self.row, load.column)?;
             let bytes = value.as_ref().map_or(0, Value::size_bytes);
             budget.spend(4)?;
             spend_bytes(budget, bytes)?;

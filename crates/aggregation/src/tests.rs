@@ -49,14 +49,14 @@ impl Documents for Hashes {
         Vec::new()
     }
 
-    fn value(&self, row: usize, column: Column) -> Option<Value> {
+    fn value(&self, row: usize, column: Column) -> Outcome<Option<Value>> {
         self.reads.set(self.reads.get() + 1);
         let (name, is_loaded) = &self.columns[column.id];
-        Some(match self.fields(row).find(|(field, _)| field == name)? {
+        Ok(self.fields(row).find(|(field, _)| field == name).map(|found| match found {
             ("age", age) => Value::Number(age.parse().unwrap()),
             ("name", name) if !is_loaded => Value::text(name.to_lowercase()),
             (_, text) => Value::text(text),
-        })
+        }))
     }
 
     fn all_fields(&self, row: usize) -> Vec<(Vec<u8>, Value)> {

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use aggregation::Value;
 use json::{JsonKind, JsonValue};
 use keyspace::{Collection, Context, HashValue, Position, parse_double};
+use module_api::Outcome;
 
 use crate::definition::{Field, FieldKind, KeyType, Location};
 use crate::error::shown;
@@ -62,24 +63,25 @@ impl<'a> Source<'a> {
     }
 
     /// The value at a location, for a reply or an expression. Of several JSON values it is the first.
-    pub(crate) fn load(self, location: &Location) -> Option<Value> {
-        match self {
-            Self::Hash(hash, context) => hash.live(context).get(location.text.as_bytes()).map(Value::text),
-            Self::Json(root) => location.path.as_ref()?.select(root).ok()?.first().copied().map(to_value),
-        }
+    pub(crate) fn load(self, location: &Location) -> Outcome<Option<Value>> {
+        Ok(match (self, &location.path) {
+            (Self::Hash(hash, context), _) => hash.live(context).get(location.text.as_bytes()).map(Value::text),
+            (Self::Json(root), Some(path)) => path.select(root)?.first().copied().map(to_value),
+            (Self::Json(_), None) => None,
+        })
     }
 
     /// Like [`Self::load`], but a JSON value is the text of an array of all matches. That is the form of dialect 3.
-    pub(crate) fn load_all(self, location: &Location) -> Option<Value> {
-        let Self::Json(root) = self else { return self.load(location) };
-        let matches = location.path.as_ref()?.select(root).ok().filter(|matches| !matches.is_empty())?;
-        Some(Value::text(JsonValue::array_text(&matches)))
+    pub(crate) fn load_all(self, location: &Location) -> Outcome<Option<Value>> {
+        let (Self::Json(root), Some(path)) = (self, &location.path) else { return self.load(location) };
+        let matches = path.select(root)?;
+        Ok((!matches.is_empty()).then(|| Value::text(JsonValue::array_text(&matches))))
     }
 
     /// The value by which a field sorts. Of a JSON array it is the first element that is not null.
     pub(crate) fn sort_value(self, field: &Field) -> Option<Value> {
         let value = match self {
-            Self::Hash(..) => self.load(&field.location)?,
+            Self::Hash(..) => self.load(&field.location).ok()??,
             Self::Json(root) => to_value(flattened(&field.location.path.as_ref()?.select(root).ok()?).next()?),
         };
         Some(match (typed(value, field), field.is_sortable && !field.is_unnormalized) {

@@ -66,9 +66,9 @@ impl<'a> Loader<'a> {
         self.searcher.index.document(id).source(&self.searcher.index.definition, self.context)
     }
 
-    pub(super) fn value(self, hit: Hit, property: &Property<'_>) -> Option<Value> {
+    pub(super) fn value(self, hit: Hit, property: &Property<'_>) -> Outcome<Option<Value>> {
         let index = self.searcher.index;
-        match property {
+        Ok(match property {
             Property::Key => Some(Value::Text(index.document(hit.id).key.clone())),
             Property::Score => Some(Value::Number(hit.score)),
             Property::Distance(vectors) => self.searcher.distance(hit.id, vectors).map(Value::Number),
@@ -79,10 +79,10 @@ impl<'a> Loader<'a> {
                 Some(Value::Number(number))
             }
             Property::SortValue(_, field) => self.source(hit.id).sort_value(field),
-            Property::Field(field) => self.source(hit.id).load(&field.location).map(|value| typed(value, field)),
-            Property::Other(location) => self.source(hit.id).load(location),
+            Property::Field(field) => self.source(hit.id).load(&field.location)?.map(|value| typed(value, field)),
+            Property::Other(location) => self.source(hit.id).load(location)?,
             Property::Absent => None,
-        }
+        })
     }
 
     /// The order of documents that are otherwise equal: by their last write, then by key.
@@ -138,7 +138,7 @@ impl<'a> ShardRows<'a> {
         self.loader.searcher.budget.spend(LOAD_STEPS * (1 + self.columns.len()))?;
         part.text(self.loader.rank(hit.id));
         for (_, property) in &self.columns {
-            part.optional(self.loader.value(hit, property).as_ref());
+            part.optional(self.loader.value(hit, property)?.as_ref());
             part.check_size(self.loader.searcher.budget)?;
         }
         part.fields(&if has_all_fields { self.loader.source(hit.id).all_fields(false) } else { Vec::new() });
@@ -173,7 +173,7 @@ impl Documents for ShardRows<'_> {
         self.loader.distance_names().chain(self.given.iter().map(|(name, _)| *name)).map(str::to_owned).collect()
     }
 
-    fn value(&self, row: usize, column: Column) -> Option<Value> {
+    fn value(&self, row: usize, column: Column) -> Outcome<Option<Value>> {
         self.loader.value(self.hits[row], &self.columns[column.id].1)
     }
 
@@ -241,8 +241,8 @@ impl Documents for MergedRows {
         self.yielded.clone()
     }
 
-    fn value(&self, row: usize, column: Column) -> Option<Value> {
-        self.rows[row].values[column.id].clone()
+    fn value(&self, row: usize, column: Column) -> Outcome<Option<Value>> {
+        Ok(self.rows[row].values[column.id].clone())
     }
 
     fn all_fields(&self, row: usize) -> Vec<(Vec<u8>, Value)> {

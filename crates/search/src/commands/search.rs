@@ -106,7 +106,7 @@ fn first_places<'a>(
     for &hit in hits.iter().filter(|_| count > 0) {
         loader.searcher.budget.spend(if sort_by.is_some() { LOAD_STEPS } else { 2 })?;
         let (document, sort_value) =
-            (loader.searcher.index.document(hit.id), sort_by.and_then(|by| loader.value(hit, by)));
+            (loader.searcher.index.document(hit.id), sort_by.map_or(Ok(None), |by| loader.value(hit, by))?);
         let sort_value = sort_value.filter(|value| *value != Value::Null);
         let next = (Place { sort_value, score: hit.score, revision: document.revision, key: &document.key[..] }, hit);
         if !is_full || compare(&next, &places[count - 1]).is_lt() {
@@ -170,7 +170,7 @@ impl<'a> Content<'a> {
                 Some(location) => source.load(location),
                 None => self.loader.value(hit, property),
             };
-            value.into_iter().try_for_each(|value| add(name.as_bytes(), path.as_bytes(), value))?;
+            value?.into_iter().try_for_each(|value| add(name.as_bytes(), path.as_bytes(), value))?;
         }
         if self.has_all_fields {
             let is_named = |field: &[u8]| self.named.iter().any(|(name, ..)| name.as_bytes() == field);

@@ -48,7 +48,7 @@ impl<'a> Content<'a> {
     pub(super) fn read(definition: &'a Definition, source: Source<'a>) -> Result<Self, (usize, Unfit)> {
         let values =
             definition.fields.iter().enumerate().map(|(at, field)| source.values(field).map_err(|why| (at, why)));
-        let load = |location: &Option<Location>| source.load(location.as_ref()?);
+        let load = |location: &Option<Location>| source.load(location.as_ref()?).ok()?;
         let (language, missing_language) = match load(&definition.language_field) {
             Some(Value::Text(name)) => (Language::parse(&name).ok(), Language::missing(&name)),
             _ => (None, None),
@@ -71,9 +71,9 @@ impl<'a> Content<'a> {
 pub(crate) fn passes_filter(definition: &Definition, key: &[u8], source: Source<'_>) -> bool {
     let Some(filter) = &definition.filter else { return true };
     let value = |name: &String| match definition.field(name.as_bytes()) {
-        Some((_, field)) => source.load(&field.location).map(|value| typed(value, field)),
+        Some((_, field)) => source.load(&field.location).ok()?.map(|value| typed(value, field)),
         None if name == "__key" => Some(Value::text(key)),
-        None => source.load(&Location::parse(name, definition.key_type).ok()?),
+        None => source.load(&Location::parse(name, definition.key_type).ok()?).ok()?,
     };
     let values: Vec<_> = filter.expression.properties().iter().map(value).collect();
     filter.expression.is_true(&values).unwrap_or(false)
