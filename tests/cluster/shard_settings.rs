@@ -127,14 +127,13 @@ fn a_restart_does_not_bring_back_an_older_value_from_the_proxy_port() {
 }
 
 #[test]
-fn an_edit_that_was_also_made_by_command_does_not_undo_a_later_command() {
+fn an_edit_does_not_undo_a_later_command() {
     let mut nodes = Nodes::create_with(3, 0, &[]);
     let server = &mut nodes.list[0];
     let (file, record) = (server.directory().join(FILE), server.directory().join("data/configured-settings"));
     std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + "\nmaxmemory 3000000\n").unwrap();
-    for value in [3_000_000, 9_000_000] {
-        assert_eq!(server.client().run(&format!("CONFIG SET maxmemory {value}")), Value::ok());
-    }
+    std::fs::File::open(&file).and_then(|file| file.set_modified(std::time::UNIX_EPOCH)).unwrap();
+    assert_eq!(server.client().run("CONFIG SET maxmemory 9000000"), Value::ok());
     wait_for("the record", || std::fs::read_to_string(&record).ok().filter(|text| text.contains("maxmemory 3000000")));
     server.kill();
     server.restart();

@@ -2,7 +2,7 @@
 //! replace the values that its shard or all nodes have stored, so a restart does not undo a `CONFIG SET`.
 //!
 //! The file [`RECORD`] in `dir` has the line [`HEAD`], and then lines of a name and a value: those of the last start,
-//! followed by those that were in the file and in force since, as after `CONFIG REWRITE`. All count as unchanged, because
+//! followed by those that `CONFIG REWRITE` has written or a command has superseded. All count as unchanged, because
 //! a flag may override the file. A node without the record, such as a new or upgraded one, has no edits.
 
 use std::io;
@@ -94,15 +94,17 @@ impl Config {
         self.write_settings_record(&[lines, written].concat());
     }
 
-    /// Records the edits in the `files` that the node has had at run time, `before` a change. Otherwise an edit that an
-    /// operator has also made by command would undo that change at the next start.
-    pub fn record_applied_edits(&self, files: &Settings, before: &Settings) {
+    /// After a change of the settings: records the edits in the `files` that must not undo it, or a later one, at the next
+    /// start. These are the edits that were in force `before` or after it, and if the files `are_older` than the change,
+    /// any edit of a changed directive.
+    pub fn record_superseded_edits(&self, files: &Settings, are_older: bool, before: &Settings) {
         let _recording = self.shared.recording.lock();
         let Some(mut recorded) = self.read_settings_record() else { return };
-        let (had, has) = (lines_of(before), lines_of(&self.current()));
-        let is_superseded = |line: &String| had.contains(line) && !has.contains(line) && !recorded.contains(line);
-        let superseded: Vec<String> = lines_of(files).into_iter().filter(is_superseded).collect();
-        recorded.extend(superseded);
+        for ((line, had), has) in lines_of(files).into_iter().zip(lines_of(before)).zip(lines_of(&self.current())) {
+            if had != has && (are_older || line == had || line == has) && !recorded.contains(&line) {
+                recorded.push(line);
+            }
+        }
         self.write_settings_record(&recorded);
     }
 

@@ -135,7 +135,7 @@ pub(super) struct UserList {
     /// The last version that the process has saved for its next start; `u64::MAX` if it saves none.
     saved_version: AtomicU64,
     record: Mutex<Record>,
-    /// The `requirepass` of the start, or of the last CONFIG REWRITE.
+    /// The `requirepass` of the start, or a later one from the file that was in force.
     file_requirepass: Mutex<Vec<u8>>,
     present: RwLock<ActiveUsers>,
     watchers: Mutex<Vec<Watcher>>,

@@ -1,13 +1,17 @@
 //! Gives the shard of a node the directives that an operator has changed in the node's configuration.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use node::Node;
 use node::config::{Config, ShardSettings};
-use tokio::sync::Notify;
+use raft::Clock as _;
+use tokio::sync::watch;
+
+use crate::process::clock::SystemClock;
 
 const RETRY_AFTER: Duration = Duration::from_millis(250);
+/// The kernel dates files by a coarse clock.
+const FILE_CLOCK_LAG: Duration = Duration::from_millis(10);
 
 /// Applies the edits in the configuration of this start. Then warns of each other value that the shard
 /// does not have.
@@ -35,18 +39,21 @@ pub(crate) async fn share_edits(node: &Node, config: &Config) {
     }
 }
 
-/// Calls [`Config::record_applied_edits`] after each change. Never returns.
-pub(crate) async fn keep_recording(config: &Config) {
-    let changed = Arc::new(Notify::new());
-    let notifier = Arc::clone(&changed);
-    config.watch(move |_| notifier.notify_one());
+/// Calls [`Config::record_superseded_edits`] after each change. Never returns.
+pub(crate) async fn keep_recording(node: &Node, config: &Config) {
+    let (sender, mut changes) = watch::channel(0);
+    config.watch(move |_| _ = sender.send_replace(SystemClock.wall_ms()));
     let mut before = config.current();
-    loop {
-        changed.notified().await;
+    while changes.changed().await.is_ok() {
+        let changed_at = UNIX_EPOCH + Duration::from_millis(*changes.borrow_and_update());
         let now = config.current();
-        // The status reports a file that does not load.
-        if let Ok(Some(files)) = crate::next_start::read(config) {
-            config.record_applied_edits(&files, &before);
+        // A single server applies its whole file at each start. The status reports a file that does not load.
+        if !node.stands_alone()
+            && let Ok(Some(files)) = crate::next_start::read(config)
+        {
+            let modified_at = config.file().and_then(|file| file.metadata().ok()?.modified().ok());
+            let are_older = modified_at.is_some_and(|modified_at| modified_at + FILE_CLOCK_LAG < changed_at);
+            config.record_superseded_edits(&files, are_older, &before);
         }
         before = now;
     }

@@ -65,6 +65,7 @@ pub(crate) async fn keep_saving(config: &Config) {
     let changed = Arc::new(Notify::new());
     let notifier = Arc::clone(&changed);
     config.watch_users(move |_| notifier.notify_one());
+    let mut before = config.users();
     loop {
         // Read the version BEFORE the users, so that the users have at least this version.
         let version = config.users_version();
@@ -73,7 +74,8 @@ pub(crate) async fn keep_saving(config: &Config) {
             tracing::warn!("{} is outdated, so the next start begins with older users: {why}", path.display());
         }
         if !config.has_user_edits() {
-            config.maybe_record_aclfile();
+            let before = std::mem::replace(&mut before, config.users());
+            config.record_applied_users(crate::next_start::read(config).ok().flatten().as_ref(), &before);
         }
         config.record_saved_users(version);
         changed.notified().await;

@@ -267,7 +267,7 @@ async fn load_and_announce_ready(
             saved_users::keep_saving(config),
             Box::pin(saved_users::share_edits(node, config)),
             Box::pin(crate::configured_settings::share_edits(node, config)),
-            crate::configured_settings::keep_recording(config),
+            crate::configured_settings::keep_recording(node, config),
         );
     }
     pending().await

@@ -147,3 +147,17 @@ fn a_changed_requirepass_replaces_its_hash_from_acl_save() {
         assert!(!logs_in(&server, "first"));
     }
 }
+
+#[test]
+fn an_edit_in_all_files_applies_only_once() {
+    let mut nodes = Nodes::create_with(3, 0, &[]);
+    for server in &nodes.list {
+        let file = server.directory().join(FILE);
+        write(&file, &(fs::read_to_string(&file).unwrap() + "\nuser joe on >secret\n"));
+    }
+    restart(&mut nodes.list[0], "default any");
+    wait_for("the edit", || logs_in(&nodes.list[1], "joe secret").then_some(()));
+    wait_for("the deletion", || (!nodes.client(1).run("ACL DELUSER joe").is_error("")).then_some(()));
+    restart(&mut nodes.list[1], "default any");
+    assert!(!logs_in(&nodes.list[1], "joe secret"));
+}

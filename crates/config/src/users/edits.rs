@@ -1,9 +1,9 @@
 //! Finds the ACL users that an operator has changed in a node's files since the node last read or wrote those files.
 //!
 //! The file [`USER_RECORD`] in `dir` has the line [`HEAD`], two lines with hashes of `requirepass` (that of the last start,
-//! and that of the last CONFIG REWRITE), and the users that the files had. A node without the
-//! record, such as a new or upgraded one, has no edits. A restored one has the line [`RESTORED`] instead: it keeps the users
-//! of the backup, unless they would open a server that its files protect.
+//! and a later one from the file that was in force), and the users that the files had. A node without the record, such as
+//! a new or upgraded one, has no edits. A restored one has the line [`RESTORED`] instead: it keeps the users of the backup,
+//! unless they would open a server that its files protect.
 
 use std::path::{Path, PathBuf};
 
@@ -100,8 +100,8 @@ impl Config {
             .then(|| password.clone())
     }
 
-    /// Records the `requirepass` that CONFIG REWRITE has written.
-    pub(crate) fn record_rewritten_requirepass(&self, password: &[u8]) {
+    /// Records that the `requirepass` in the file is no edit.
+    pub(crate) fn record_file_requirepass(&self, password: &[u8]) {
         *self.shared.users.file_requirepass.lock() = password.to_vec();
         let record = self.shared.users.record.lock();
         self.read_record().filter(|_| *record != Record::Unused).inspect(|users| self.write_record(users));
@@ -159,15 +159,24 @@ impl Config {
         }
     }
 
-    /// Records the `aclfile` if it has the current users, as after an ACL LOAD on another node. Otherwise the next start
-    /// would take its content for an edit, and undo later commands.
-    pub fn maybe_record_aclfile(&self) {
-        let requirepass = &self.current().requirepass;
-        if let Ok(file) = self.read_users()
-            && file.with_requirepass(requirepass).differing_names(&self.users()).is_empty()
-        {
-            self.record_file_users(&file);
+    /// After a change of the users: records the edits in the files that were in force `before` or after it, as after the
+    /// restart or the ACL LOAD of another node. Otherwise the next start would apply them again, and undo later commands.
+    /// `files` are the settings of that start, if they are known.
+    pub fn record_applied_users(&self, files: Option<&Settings>, before: &Users) {
+        let now = self.users();
+        let is_password = |password: &&[u8]| {
+            [before, &now].iter().any(|users| !users.needs_no_login() && users.default_user().accepts(password))
+        };
+        if let Some(password) = files.map(|files| &files.requirepass[..]).filter(is_password) {
+            self.record_file_requirepass(password);
         }
+        let Some(of_files) = files.map(|files| files.users.clone()).or_else(|| self.read_users().ok()) else { return };
+        let record = self.shared.users.record.lock();
+        let Some(recorded) = self.read_record().filter(|_| *record == Record::Written) else { return };
+        let effective = of_files.with_requirepass(&self.current().requirepass);
+        let mut names = of_files.differing_names(&recorded);
+        names.retain(|name| [before, &now].iter().any(|users| users.find(name) == effective.find(name)));
+        self.write_record(&recorded.with_users_of(&of_files, &names));
     }
 
     fn read_record(&self) -> Option<Users> {
