@@ -49,7 +49,7 @@ fn an_import_from_a_lagging_replica_waits_for_the_last_write() {
         drop(stalled);
         assert!(running.end().success(), "{}", running.output());
         assert_eq!(target.client().run("GET delayed"), Value::bulk("1"));
-        assert_eq!(running.output().contains("cannot be asked"), last_line != "PING");
+        assert_eq!(running.output().contains("does not confirm its offset"), last_line != "PING");
     }
 }
 

@@ -52,7 +52,7 @@ pub(super) fn catch_up(
     }
     Ok(confirmed.is_none().then(|| {
         format!(
-            "{source} is a replica, and its master {master} cannot be asked with this login. If the replica lags, the \
+            "{source} is a replica, and its master {master} does not confirm its offset, or refuses this login. If the replica lags, the \
              copy LACKS the last writes: compare {OFFSET} on both, or import from the master"
         )
     }))

@@ -271,12 +271,14 @@ impl Histories<'_> {
         let has_copy = |backup: &&Backup| backup.manifest.shards.iter().any(|other| is_same_history(other, copy));
         let best = self.catalog.backups.iter().filter(has_copy).max_by_key(|backup| backup.manifest.reaches_ms);
         let before = option_for(best.unwrap_or(rescued));
-        let doubt =
-            format!("{} has rescued data from which the newest backup does not descend", rescued.path.display());
+        let doubt = format!(
+            "{} has rescued data from which the newest backup does not descend, or of a shard that was removed since",
+            rescued.path.display()
+        );
         let is_meant = rescued.path.parent() != newest.path.parent() || rebuilt.key_counts().is_empty();
         if is_meant && !self.allows_partial {
             bail!(
-                "{doubt}. Choose {before} for the data from before the loss, or {} for the newest state. Nothing was changed",
+                "{doubt}. Choose {before} for the data from before the loss or removal, or {} for the newest state. Nothing was changed",
                 option_for(newest)
             );
         }
