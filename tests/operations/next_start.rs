@@ -2,9 +2,10 @@
 
 use std::fs;
 use std::net::TcpListener;
+use std::process::Command;
 
 use super::health::alone;
-use crate::harness::server::{FILE, free_port};
+use crate::harness::server::{CAIRN, FILE, free_port};
 use crate::harness::{Directory, Value};
 
 #[test]
@@ -115,4 +116,14 @@ fn a_server_with_a_sentinel_port_tries_its_announced_address() {
     let (_server, admin) =
         alone(&format!("--sentinel-port {sentinel} --replica-announce-ip 127.0.0.1 --replica-announce-port {closed}"));
     admin.await_status(0, "to which the node cannot connect");
+}
+
+#[test]
+fn check_config_may_follow_the_file() {
+    let files = Directory::new();
+    for (line, is_valid) in [("timeout 5", true), ("timeout soon", false)] {
+        fs::write(files.join(FILE), line).unwrap();
+        let checked = Command::new(CAIRN).args([FILE, "--check-config"]).current_dir(files.path()).output().unwrap();
+        assert_eq!(checked.status.success(), is_valid, "{checked:?}");
+    }
 }

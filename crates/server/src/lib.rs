@@ -62,13 +62,19 @@ pub use tools::run::run_job;
 pub fn run(store_options: StoreOptions) -> ExitCode {
     // Do this BEFORE anything else is read, because it re-executes the process.
     let allocator = allocator::set_allocator();
-    let args = environment::arguments();
-    let is_check = args.first().is_some_and(|first| first == restart::CHECK_FLAG.as_bytes());
+    let mut args = environment::arguments();
+    let is_flag = |word: &Vec<u8>| word == restart::CHECK_FLAG.as_bytes();
+    // The flag may also follow the file.
+    let at = usize::from(args.first().is_some_and(|first| !first.starts_with(b"-")));
+    let is_check = args.get(at).is_some_and(is_flag);
+    if is_check {
+        args.remove(at);
+    }
     let variables = match environment::read() {
         Ok(variables) => variables,
         Err(error) => return fail_for_good(&format!("cairn-server: {error:#}")),
     };
-    match config::load_with(&args[usize::from(is_check)..], &variables, &Disk) {
+    match config::load_with(&args, &variables, &Disk) {
         Ok(Invocation::Run(loaded)) if is_check => end(check(&loaded.settings)),
         Ok(_) if is_check => ExitCode::SUCCESS,
         Ok(Invocation::Version) => print(&version()),
