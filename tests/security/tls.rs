@@ -208,7 +208,7 @@ fn new_certificates(authority: &Authority, mut server: Server, mut earlier: Conn
     fs::write(&path, &whole[..whole.len() / 2]).unwrap();
     server.process().signal(Signal::HUP);
     let told = format!(
-        "the earlier certificates stay in use: tls-cert-file {path}, line 1: the CERTIFICATE that begins here has no end"
+        "the earlier certificates and revocation lists stay in use: tls-cert-file {path}, line 1: the CERTIFICATE that begins here has no end"
     );
     wait_for("the fault in the log", || server.process().output().contains(&told).then_some(()));
     assert_eq!(serial(&mut plain), last);

@@ -215,7 +215,7 @@ impl Tls {
         match loaded {
             Ok(material) => self.install(material),
             Err((directive, why)) if settings.needs_certificate().is_some() => {
-                tracing::error!("the earlier certificates stay in use: {directive} {why}");
+                tracing::error!("the earlier certificates and revocation lists stay in use: {directive} {why}");
             }
             Err((directive, why)) => {
                 tracing::warn!("this node has no certificate for TLS: {directive} {why}");
@@ -258,7 +258,7 @@ impl Tls {
                 self.renew_peers();
             }
             Err((directive, why)) => {
-                tracing::error!("{cause}: the earlier certificates stay in use: {directive} {why}")
+                tracing::error!("{cause}: the earlier certificates and revocation lists stay in use: {directive} {why}")
             }
         }
     }
