@@ -149,8 +149,10 @@ struct ActiveUsers {
     source: Option<(u128, u64)>,
     /// The users before the node's `requirepass` is applied to `default`.
     shared: Users,
-    /// The shared users that the previous process had. They apply in place of `shared` until the data is loaded.
-    saved: Option<Users>,
+    /// The shared users that the previous process had. They apply in place of `shared` until the data is loaded, and
+    /// `shared` has their version. A log that has just opened may not know that its last entries are committed.
+    saved: Option<(u64, Users)>,
+    is_loaded: bool,
     /// They take precedence over `shared` and `saved`.
     edits: Option<Edits>,
     current: Arc<Users>,
@@ -161,7 +163,8 @@ impl UserList {
     pub(super) fn new(settings: &Settings) -> Self {
         let shared = settings.users.clone();
         let current = Arc::new(shared.with_requirepass(&settings.requirepass));
-        let present = RwLock::new(ActiveUsers { source: None, shared, saved: None, edits: None, current });
+        let present =
+            RwLock::new(ActiveUsers { source: None, shared, saved: None, is_loaded: false, edits: None, current });
         Self {
             version: AtomicU64::new(1),
             saved_version: AtomicU64::new(u64::MAX),
@@ -181,7 +184,9 @@ impl UserList {
             // Edits may hide a change of the shared users, which the process has to save all the same.
             let had_edits = present.edits.is_some();
             change(&mut present);
-            let stored = present.saved.as_ref().unwrap_or(&present.shared);
+            let loaded_version = present.is_loaded.then(|| present.source.map_or(0, |(_, version)| version));
+            present.saved.take_if(|(version, _)| loaded_version >= Some(*version));
+            let stored = present.saved.as_ref().map_or(&present.shared, |(_, saved)| saved);
             let edited = present.edits.as_ref().map(|edits| edits.apply(stored));
             let current = edited.as_ref().unwrap_or(stored).with_requirepass(requirepass);
             if *present.current == current && !had_edits {
@@ -267,17 +272,17 @@ impl Config {
         }
     }
 
-    /// The users of the cluster or shard in their stored form; `None` while the users come from files.
-    pub fn shared_users(&self) -> Option<Vec<u8>> {
+    /// The users of the cluster or shard in their stored form, after their version; `None` while the users come from files.
+    pub fn shared_users(&self) -> Option<(u64, Vec<u8>)> {
         let present = self.shared.users.present.read();
-        present.source.map(|_| present.shared.to_stored())
+        present.source.map(|(_, version)| (version, present.shared.to_stored()))
     }
 
-    /// Activates what [`Self::shared_users`] has returned in the previous process, until [`Self::drop_saved_users`].
+    /// Activates what [`Self::shared_users`] has returned in the previous process, until the node has caught up.
     /// Returns false if these users cannot be read.
-    pub fn use_saved_users(&self, stored: &[u8]) -> bool {
+    pub fn use_saved_users(&self, version: u64, stored: &[u8]) -> bool {
         let Ok(users) = Users::stored(stored) else { return false };
-        self.shared.users.rebuild(&self.current().requirepass, |present| present.saved = Some(users));
+        self.shared.users.rebuild(&self.current().requirepass, |present| present.saved = Some((version, users)));
         true
     }
 
@@ -296,6 +301,16 @@ impl Config {
         // Read the shared version FIRST, so that the local version covers it.
         let version = self.shared_users_version();
         if self.is_saving_users(self.users_version()) { 0 } else { version }
+    }
+
+    /// Ends the saved users as soon as the shared ones are no older.
+    pub fn record_loaded_users(&self) {
+        self.shared.users.rebuild(&self.current().requirepass, |present| present.is_loaded = true);
+    }
+
+    /// Whether the users of the previous process still apply.
+    pub fn has_saved_users(&self) -> bool {
+        self.shared.users.present.read().saved.is_some()
     }
 
     /// Activates the users that the node has adopted meanwhile, or else those of its files.
@@ -407,5 +422,17 @@ mod tests {
         config.adopt_users(0, 1, &users.to_stored());
         assert!(set("three").unwrap_err().to_string().contains("ACL SETUSER default"));
         assert!(set("two").is_ok(), "it is the password");
+    }
+
+    #[test]
+    fn a_restarted_node_does_not_go_back_to_older_users() {
+        let config = Config::defaults();
+        let has = |name: &str| config.users().find(name.as_bytes()).is_some();
+        assert!(config.use_saved_users(2, b"user saved on\n"));
+        config.adopt_users(7, 1, b"user deleted on\n");
+        config.record_loaded_users();
+        assert!(has("saved") && !has("deleted"));
+        config.adopt_users(7, 3, b"user new on\n");
+        assert!(has("new") && !has("saved"));
     }
 }

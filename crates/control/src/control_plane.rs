@@ -258,7 +258,7 @@ impl ControlPlane {
     /// Serves clients from now on, even if the replica of the home shard is not open.
     pub(crate) fn answer_clients(&self) {
         if !self.is_loaded() {
-            self.config.drop_saved_users();
+            self.config.record_loaded_users();
         }
         if self.process.lifecycle.set_loaded() {
             user_warnings::log_unused(&self.config);

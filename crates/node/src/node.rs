@@ -162,6 +162,11 @@ impl Node {
         self.frontend.share_user_edits().await
     }
 
+    /// Waits briefly until the node has all acknowledged changes of the users. Returns whether it has.
+    pub async fn confirm_users(&self) -> bool {
+        control::confirm_state(&self.control).await
+    }
+
     /// Gives the node's shard the edits in the node's configuration. Returns true once the node's replica has applied
     /// them and has caught up.
     pub async fn share_setting_edits(&self) -> bool {

@@ -1,8 +1,8 @@
 //! Keeps a copy of the shared ACL users in the file `saved-users` in `dir`. A node gets these users from a log, which it
 //! opens only when enough other nodes answer. Until then the copy decides who may log in.
 //!
-//! The file has the line [`HEAD`], followed by the users in their stored form, or only the line [`UNSHARED`]. Without the
-//! file, as after an upgrade or a restore, a start searches the log.
+//! The file has the line [`HEAD`], a line with the version of the users, and their stored form. Or it has only the line
+//! [`UNSHARED`]. Without the file, as after an upgrade or a restore, a start searches the log.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -27,8 +27,16 @@ fn path_of(config: &Config) -> PathBuf {
     Path::new(&config.current().dir).join(FILE)
 }
 
-fn encode(stored: Option<&[u8]>) -> Vec<u8> {
-    stored.map_or_else(|| UNSHARED.to_vec(), |stored| [HEAD, stored].concat())
+fn encode(users: Option<(u64, Vec<u8>)>) -> Vec<u8> {
+    users.map_or_else(
+        || UNSHARED.to_vec(),
+        |(version, stored)| [HEAD, format!("{version}\n").as_bytes(), &stored].concat(),
+    )
+}
+
+fn decode(text: &[u8]) -> Option<(u64, &[u8])> {
+    let mut parts = text.strip_prefix(HEAD)?.splitn(2, |byte| *byte == b'\n');
+    Some((str::from_utf8(parts.next()?).ok()?.parse().ok()?, parts.next()?))
 }
 
 /// Lets the saved users apply until the node has loaded its data, together with the edits in its files.
@@ -38,9 +46,9 @@ pub(crate) async fn load(config: &Config, opened: &Opened) {
         Err(error) if error.kind() == ErrorKind::NotFound => search_log(opened).await.unwrap_or_default(),
         read => read.unwrap_or_default(),
     };
-    if saved != UNSHARED && !saved.strip_prefix(HEAD).is_some_and(|stored| config.use_saved_users(stored)) {
+    if saved != UNSHARED && !decode(&saved).is_some_and(|(version, stored)| config.use_saved_users(version, stored)) {
         tracing::warn!("{} cannot be read: nobody can log in until the data is loaded", path.display());
-        config.use_saved_users(NOBODY);
+        config.use_saved_users(0, NOBODY);
     }
     config.use_user_edits();
     // The node confirms no change of the users before `keep_saving` runs.
@@ -50,18 +58,25 @@ pub(crate) async fn load(config: &Config, opened: &Opened) {
 /// Returns what the file would hold.
 async fn search_log(Opened { identity, store, .. }: &Opened) -> io::Result<Vec<u8>> {
     let held = LocalReplicas::from_manifest(&identity.record()).map_err(io::Error::other)?;
-    Ok(match (held.cluster, held.shards.first()) {
-        (Some(meta), _) => {
-            let users = StoredCluster::read(store, meta).await.map(|cluster| cluster.users);
-            encode(users.as_deref().filter(|users| !users.is_empty()))
-        }
-        (None, Some(replica)) => encode(node::logged_users(store, replica.group).await?.as_deref()),
-        (None, None) => encode(None),
-    })
+    let users = match (held.cluster, held.shards.first()) {
+        (Some(meta), _) => StoredCluster::read(store, meta)
+            .await
+            .map(|cluster| cluster.users.to_vec())
+            .filter(|users| !users.is_empty()),
+        (None, Some(replica)) => node::logged_users(store, replica.group).await?.map(|users| users.to_vec()),
+        (None, None) => None,
+    };
+    // Shared users have at least this version.
+    Ok(encode(users.map(|users| (1, users))))
 }
 
 /// Saves the users now and after each change. Call it once the node has loaded its data. Never returns.
-pub(crate) async fn keep_saving(config: &Config) {
+pub(crate) async fn keep_saving(node: &Node, config: &Config) {
+    // After a recovery, the newest users may have a lower version than the saved ones.
+    while config.has_saved_users() && !node.confirm_users().await {
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+    config.drop_saved_users();
     let changed = Arc::new(Notify::new());
     let notifier = Arc::clone(&changed);
     config.watch_users(move |_| notifier.notify_one());
@@ -70,7 +85,7 @@ pub(crate) async fn keep_saving(config: &Config) {
         // Read the version BEFORE the users, so that the users have at least this version.
         let version = config.users_version();
         let path = path_of(config);
-        if let Err(why) = node::config::replace_or_remove(&path, &encode(config.shared_users().as_deref())) {
+        if let Err(why) = node::config::replace_or_remove(&path, &encode(config.shared_users())) {
             tracing::warn!("{} is outdated, so the next start begins with older users: {why}", path.display());
         }
         if !config.has_user_edits() {

@@ -113,7 +113,7 @@ pub(crate) fn check_cluster(node: &ControlPlane, expected: Option<GroupId>) -> R
 
 /// Waits until this node has all changes that were acknowledged so far. A node that is still catching up may not know
 /// that there are users at all.
-pub(crate) async fn confirm_state(node: &ControlPlane) -> bool {
+pub async fn confirm_state(node: &ControlPlane) -> bool {
     if node.cluster().is_some() {
         return topology_read_barrier(node, POLL_WAIT).await;
     }
