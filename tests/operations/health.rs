@@ -12,7 +12,7 @@ use super::metrics::{metric, page};
 use crate::harness::namespace::Namespace;
 use crate::harness::nodes::{FREE_PORT, Nodes, address};
 use crate::harness::room::Room;
-use crate::harness::server::{CAIRN, FILE, free_port};
+use crate::harness::server::{CAIRN, FILE, Process, free_port};
 use crate::harness::tools::python_script;
 use crate::harness::trio::Trio;
 use crate::harness::{Directory, Server, Value, wait_for};
@@ -616,4 +616,20 @@ fn a_master_stays_at_risk_after_it_has_dropped_its_dead_replica() {
     admin.await_status(5, "fewer than three voters");
     replica.kill();
     admin.await_status(5, "has lost its last replica");
+}
+
+#[test]
+#[ignore = "needs strace"]
+fn a_voter_whose_disk_is_too_slow_for_an_election_is_a_problem() {
+    let (mut trio, admin) = trio();
+    let leader = trio.leader();
+    let slow = trio.others(leader)[0];
+    let mut strace = crate::harness::outside_program("strace");
+    strace.args("-f -e trace=fsync,fdatasync -e inject=fsync,fdatasync:delay_enter=400000 -p".split(' '));
+    strace.arg(trio.nodes[slow].process().id().to_string());
+    let tracer = Process::start(strace, &trio.nodes[slow].directory().join("trace"));
+    admin.await_status(5, "syncs too slowly for an election");
+    admin.says(&format!("ok-to-stop {}", address(trio.nodes[leader].port)), 5, "NO");
+    tracer.signal(Signal::TERM);
+    admin.await_well();
 }

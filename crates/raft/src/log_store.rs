@@ -6,6 +6,7 @@
 
 use std::future::Future;
 use std::io;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -200,6 +201,11 @@ pub trait LogStore: Clone + Send + Sync + 'static {
     /// then delay other large changes; small changes need not wait.
     fn is_writing_large(&self) -> bool {
         false
+    }
+
+    /// How long a small sync takes at present; zero if that is unknown.
+    fn sync_time(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// What is wrong with the disk now.

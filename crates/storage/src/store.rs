@@ -312,6 +312,10 @@ impl LogStore for Store {
         self.0.has_large.load(Ordering::Relaxed)
     }
 
+    fn sync_time(&self) -> Duration {
+        self.0.shared.health.sync_time()
+    }
+
     fn fault(&self) -> Option<DiskFault> {
         self.0.shared.health.fault(self.0.reserve.is_full())
     }

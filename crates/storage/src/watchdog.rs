@@ -46,6 +46,8 @@ pub(crate) struct DiskHealth {
     round_began: Mutex<Option<Instant>>,
     sync: Mutex<JournalSync>,
     found: Mutex<Option<DiskFault>>,
+    /// How long the last probes have taken, the newest first.
+    probe_times: Mutex<[Duration; 3]>,
     /// What the last trial of sled's file has found.
     pub(crate) sled_damage: Mutex<Option<String>>,
 }
@@ -75,6 +77,17 @@ impl DiskHealth {
     /// Records when the log thread has begun to write; `None` when it is done.
     pub(crate) fn record_round(&self, began: Option<Instant>) {
         *self.round_began.lock() = began;
+    }
+
+    /// The time of the quickest recent probe. So single slow syncs, as during a snapshot, do not count.
+    pub(crate) fn sync_time(&self) -> Duration {
+        self.probe_times.lock().iter().copied().min().unwrap_or_default()
+    }
+
+    fn record_probe(&self, time: Duration) {
+        let mut times = self.probe_times.lock();
+        times.rotate_right(1);
+        times[0] = time;
     }
 
     /// The present fault. A log that `waits_for_space` does not count as stalled.
@@ -122,7 +135,7 @@ impl Watchdog {
         let fault = match self.moved_file() {
             Some(path) => Some(DiskFault::Moved(path.display().to_string())),
             None => self
-                .write_probe()
+                .write_probe(health)
                 .and_then(|()| self.check_permissions())
                 .and_then(|()| self.check_inodes())
                 .and_then(|()| self.repair_small_files())
@@ -222,13 +235,15 @@ impl Watchdog {
     }
 
     /// Writes the first byte of the file `place` again, and syncs it.
-    fn write_probe(&self) -> io::Result<()> {
+    fn write_probe(&self, health: &DiskHealth) -> io::Result<()> {
+        let began = now();
         let written = OpenOptions::new().read(true).write(true).open(self.dir.join("place")).and_then(|file| {
             let mut first = [0];
             let length = file.read_at(&mut first, 0)?;
             file.write_all_at(&first[..length], 0)?;
             file.sync_data()
         });
+        health.record_probe(now() - began);
         // The store reports a full disk in another way. The file is missing if the disk was full at the start.
         written.or_else(|error| match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::NotFound => Ok(()),

@@ -36,6 +36,10 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
     let replicas = node.control.replicas();
     let leads = replicas.iter().any(|replica| replica.leads() && replica.is_in_touch());
     let mut found = Vec::from_iter(disk_fault(node).map(|fault| of_disk(&fault, leads)));
+    if found.is_empty() && node.control.groups().iter().any(Group::is_too_slow_to_vote) {
+        let advice = "relieve or replace the disk, or raise election-timeout-ms on all nodes";
+        found.push(problem("disk", "has a disk that syncs too slowly for an election".to_owned(), advice));
+    }
     if damage(node).is_some() {
         let advice =
             "do not stop it: it writes the file anew from memory, and its log names the file. Then check the disk";
@@ -201,7 +205,7 @@ pub(super) fn is_impaired(group: &Group, replica: Option<&Arc<Replica>>) -> bool
     let cannot_serve = |replica: &Arc<Replica>| {
         replica.shard.limits.disk.is_full() || replica.shard.checks.is_fenced() || replica.is_building_indexes()
     };
-    group.disk_fault().is_some() || replica.is_some_and(cannot_serve)
+    group.disk_fault().is_some() || group.is_too_slow_to_vote() || replica.is_some_and(cannot_serve)
 }
 
 pub(crate) fn disk_fault(node: &Service) -> Option<DiskFault> {
@@ -251,7 +255,7 @@ fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
         ),
         DiskFault::Moved(path) => (
             format!("has lost {path}, which was moved, replaced or deleted"),
-            "put it back. Otherwise start the node with an empty dir once others serve its shards; if there are none, \
+            "keep the node running, and put it back; a copy will not do. Otherwise start the node with an empty dir once others serve its shards; if there are none, \
              first copy its data to another server with `cairn-admin import`",
         ),
     };

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -59,6 +60,10 @@ impl LogStore for DynLogStore {
 
     fn is_writing_large(&self) -> bool {
         self.0.is_writing_large()
+    }
+
+    fn sync_time(&self) -> Duration {
+        self.0.sync_time()
     }
 
     fn fault(&self) -> Option<DiskFault> {
@@ -121,6 +126,7 @@ trait StoreObject: Send + Sync {
     fn synced(&self, group: GroupId) -> Option<LogId>;
     fn allow_newest_format(&self);
     fn is_writing_large(&self) -> bool;
+    fn sync_time(&self) -> Duration;
     fn fault(&self) -> Option<DiskFault>;
     fn damage(&self, group: GroupId) -> Option<Damage>;
     fn begin_verification(&self, group: GroupId);
@@ -171,6 +177,10 @@ impl<L: LogStore> StoreObject for Erased<L> {
 
     fn is_writing_large(&self) -> bool {
         self.0.is_writing_large()
+    }
+
+    fn sync_time(&self) -> Duration {
+        self.0.sync_time()
     }
 
     fn fault(&self) -> Option<DiskFault> {

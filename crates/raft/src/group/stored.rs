@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::Instant as _;
@@ -36,6 +37,15 @@ impl StoredSnapshot {
 }
 
 impl Group {
+    /// Whether this voter would sync its vote too late: a candidate waits only for the shortest election timeout.
+    pub fn is_too_slow_to_vote(&self) -> bool {
+        // Leave a part for the network, and for a sync that is already running.
+        let limit = Duration::from_millis(self.inner.config.election_timeout_ms.0) * 3 / 4;
+        let status = self.status();
+        let voters = &status.borrow().voters;
+        voters.len() > 1 && voters.contains_key(&self.me().replica) && self.inner.store.sync_time() >= limit
+    }
+
     /// What is wrong with the disk of this replica now.
     pub fn disk_fault(&self) -> Option<DiskFault> {
         self.inner.store.fault()
