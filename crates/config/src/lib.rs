@@ -16,6 +16,7 @@
 //!
 //! The code that applies log entries never reads a [`Config`]. It reads the [`ShardSettings`] in the shard's own state.
 
+mod atomic_file;
 mod command_line;
 mod directives;
 mod edits;
@@ -45,6 +46,7 @@ use parking_lot::{Mutex, RwLock};
 use users::UserList;
 
 pub use acl::Users;
+pub use atomic_file::{replace, replace_or_remove};
 pub use command_line::backups::{BackupCommand, BackupTask, RestoreAs, slots_of_share};
 pub use command_line::help::{help, sample};
 pub use command_line::import::{Import, ImportFrom, ServerUrl};
@@ -62,7 +64,7 @@ pub use files::{Disk, Files};
 pub use load::{Invocation, LoadError, Loaded, load, load_with};
 pub use params::{DirectiveScope, Form, Mutable, Param, ParamKind, is_secret, param, params};
 pub use proxy_port::ProxyPlan;
-pub use rewrite::{replace, replace_or_remove, rewrite};
+pub use rewrite::rewrite;
 pub use settings::{
     BindAddress, ClientsMemory, ElectionTimeout, EndpointType, LogLevel, Member, OutputLimit, OutputLimits,
     PEER_PORT_OFFSET, Settings, Supervised,

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Once;
 use std::{fs, io};
 
-use crate::rewrite::replace_or_remove;
+use crate::atomic_file::replace_or_remove;
 
 fn checksum_line(text: &[u8]) -> String {
     format!("# checksum {:016x}\n", keyspace::murmur64(text, 0))

@@ -358,7 +358,7 @@ impl Config {
     pub fn save_users(&self) -> std::io::Result<()> {
         let path = self.current().users_file().ok_or(std::io::ErrorKind::NotFound)?;
         let users = self.users();
-        super::rewrite::replace(&path, &users.file())?;
+        super::atomic_file::replace(&path, &users.file())?;
         self.record_file_users(&users);
         Ok(())
     }

@@ -32,7 +32,7 @@ const KNOWN: &[(&str, &str)] = &[
          directives/audit directives/ciphers directives/data_files directives/encodings directives/eviction \
          directives/feed directives/ignored directives/listeners directives/location directives/notifications \
          directives/observability directives/ports directives/replication directives/search directives/sentinel \
-         directives/tls load params rewrite settings table users warnings words",
+         directives/tls load params settings table users warnings words",
     ),
     // The keyspace knows every type of value, and values are edited through the keyspace.
     (
