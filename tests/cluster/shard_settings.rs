@@ -155,3 +155,26 @@ fn a_damaged_record_is_no_edit() {
     server.restart();
     wait_for("the stored value", || server.process().output().contains("keeps maxmemory 9000000").then_some(()));
 }
+
+#[test]
+fn a_node_that_was_down_since_its_edits_undoes_no_later_command() {
+    let mut nodes =
+        Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}"), "maxmemory 5000000", "user ann on >old"]);
+    let mut proxy = Client::connect(nodes.proxy_port(0));
+    assert_eq!(proxy.run("ACL SETUSER bob"), Value::ok());
+    let server = &mut nodes.list[2];
+    server.kill();
+    let file = server.directory().join(FILE);
+    let text = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, text.replace("5000000", "3000000").replace(">old", ">new") + "\ntimeout 700\n").unwrap();
+    for line in ["CONFIG SET maxmemory 9000000 timeout 800", "ACL DELUSER ann"] {
+        wait_for(line, || (!proxy.run(line).is_error("")).then_some(()));
+    }
+    server.restart();
+    wait_for("the stored value", || server.process().output().contains("keeps maxmemory 9000000").then_some(()));
+    wait_for("the shared value", || {
+        (server.client().run("CONFIG GET timeout").elements()[1].text() == "800").then_some(())
+    });
+    wait_for("the warning", || server.process().output().contains("their edits are NOT applied").then_some(()));
+    assert!(server.client().run("AUTH ann new").is_error("WRONGPASS"));
+}

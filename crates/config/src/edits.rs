@@ -6,6 +6,7 @@
 //! a flag may override the file. A node without the record, such as a new or upgraded one, has no edits.
 
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use shard::ShardSettings;
@@ -13,6 +14,9 @@ use shard::ShardSettings;
 use crate::directives::shared::of_all_nodes;
 use crate::params::{DirectiveScope, Param, params};
 use crate::{Config, Settings, records};
+
+/// The kernel dates files by a coarse clock, which is at most this far behind.
+pub const FILE_CLOCK_LAG_MS: u64 = 10;
 
 const RECORD: &str = "configured-settings";
 const HEAD: &str = "# Cairn configured settings 1\n";
@@ -48,13 +52,31 @@ impl Config {
         self.shared.shard_edits.lock().clone()
     }
 
+    /// When the edits of this start were made, in ms since 1970; `None` if the configuration file does not tell.
+    pub fn edited_ms(&self) -> Option<u64> {
+        self.shared.edited_ms.get().copied()
+    }
+
     /// Compares the configuration with the record, and loads the shared values. Call it before the node has clients.
     pub fn find_edits(&self, now_ms: u64) {
         let Some(recorded) = self.read_settings_record() else { return self.load_shared_values(Vec::new(), now_ms) };
+        // A copy may keep the modification time of its original, so take the time of the inode.
+        let changed_ms = |path: &Path| {
+            let file = path.metadata().ok()?;
+            u64::try_from(file.ctime() * 1000 + file.ctime_nsec() / 1_000_000).ok()
+        };
+        if let Some(file_ms) =
+            self.file().and_then(changed_ms).filter(|ms| Some(*ms) > changed_ms(&self.settings_record_path()))
+        {
+            self.shared.edited_ms.get_or_init(|| file_ms + FILE_CLOCK_LAG_MS);
+        }
         // A directive that is new in this release is no edit.
         let is_known = |name: &str| recorded.iter().any(|line| line.split(' ').next() == Some(name));
         let is_edit = |pair: &Pair| is_known(pair.0) && !recorded.contains(&line_of(pair));
-        self.load_shared_values(shared_pairs(&self.shared.initial).filter(is_edit).collect(), now_ms);
+        self.load_shared_values(
+            shared_pairs(&self.shared.initial).filter(is_edit).collect(),
+            self.edited_ms().unwrap_or(now_ms),
+        );
         // Leaving out `appendfsync` changes nothing.
         let is_meant = |pair: &Pair| pair.0 != "appendfsync" || self.sets_durability();
         *self.shared.shard_edits.lock() = self

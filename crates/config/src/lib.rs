@@ -39,8 +39,8 @@ mod tests;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use users::UserList;
@@ -60,6 +60,7 @@ pub use directives::listeners::Listener;
 pub use directives::percentiles::Percentile;
 pub use directives::replication::ReplicationSettings;
 pub use directives::tls::{CertificateUser, ClientCertificate, Tls};
+pub use edits::FILE_CLOCK_LAG_MS;
 pub use files::{Disk, Files};
 pub use load::{Invocation, LoadError, Loaded, load, load_with};
 pub use params::{DirectiveScope, Form, Mutable, Param, ParamKind, is_secret, param, params};
@@ -103,6 +104,8 @@ struct Shared {
     users: UserList,
     /// See [`Config::shard_edits`].
     shard_edits: Mutex<Vec<(&'static str, String)>>,
+    /// See [`Config::edited_ms`].
+    edited_ms: OnceLock<u64>,
     /// Held while the record of `edits.rs` changes.
     recording: Mutex<()>,
     values: shared_values::SharedValues,
@@ -179,6 +182,7 @@ impl Config {
                 guards,
                 users,
                 shard_edits: Mutex::default(),
+                edited_ms: OnceLock::new(),
                 recording: Mutex::default(),
                 values: shared_values::SharedValues::default(),
                 member_settings,

@@ -1,5 +1,5 @@
 //! The values that proxy clients have set for all nodes. The crate `control` carries them between nodes, and the
-//! highest version of each wins. An edit in a node's files counts as a change at the time of that node's start.
+//! highest version of each wins. An edit in a node's files counts as a change at the time at which it was made.
 //!
 //! A member saves them in the file [`FILE`] in `dir`, except those that the shards store:
 //!
@@ -149,7 +149,7 @@ impl Config {
     }
 
     /// Applies the saved values, or the edits that replace them.
-    pub(crate) fn load_shared_values(&self, edits: Vec<(&'static str, String)>, now_ms: u64) {
+    pub(crate) fn load_shared_values(&self, edits: Vec<(&'static str, String)>, edited_ms: u64) {
         let path = self.shared_values_path();
         let text = records::read(&path).unwrap_or_else(|| HEAD.to_vec());
         let saved = parse(&text).unwrap_or_else(|| {
@@ -157,7 +157,7 @@ impl Config {
             Vec::new()
         });
         let after_saved = saved.iter().map(|(_, shared)| shared.version.saturating_add(1));
-        let version = after_saved.fold(now_ms << SharedValue::NODE_BITS, u64::max);
+        let version = after_saved.fold(edited_ms << SharedValue::NODE_BITS, u64::max);
         let edits = edits.into_iter().map(|(name, value)| SharedValue { name: name.to_owned(), value, version });
         *self.shared.values.state.lock() = State { edits: edits.collect(), saved: Some(text), ..State::default() };
         let cluster = saved.first().map(|(cluster, _)| *cluster);

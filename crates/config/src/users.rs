@@ -183,13 +183,14 @@ impl UserList {
             let mut present = self.present.write();
             // Edits may hide a change of the shared users, which the process has to save all the same.
             let had_edits = present.edits.is_some();
+            let source = present.source;
             change(&mut present);
             let loaded_version = present.is_loaded.then(|| present.source.map_or(0, |(_, version)| version));
             present.saved.take_if(|(version, _)| loaded_version >= Some(*version));
             let stored = present.saved.as_ref().map_or(&present.shared, |(_, saved)| saved);
-            let edited = present.edits.as_ref().map(|edits| edits.apply(stored));
+            let edited = present.edits.as_ref().map(|edits| edits.apply(stored, loaded_version.unwrap_or(0)));
             let current = edited.as_ref().unwrap_or(stored).with_requirepass(requirepass);
-            if *present.current == current && !had_edits {
+            if *present.current == current && !had_edits && present.source == source {
                 return;
             }
             let is_changed = |user: &&Arc<User>| present.current.find(user.name()) != Some(*user);

@@ -3,15 +3,13 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use node::Node;
-use node::config::{Config, ShardSettings};
+use node::config::{Config, FILE_CLOCK_LAG_MS, ShardSettings};
 use raft::Clock as _;
 use tokio::sync::watch;
 
 use crate::process::clock::SystemClock;
 
 const RETRY_AFTER: Duration = Duration::from_millis(250);
-/// The kernel dates files by a coarse clock.
-const FILE_CLOCK_LAG: Duration = Duration::from_millis(10);
 
 /// Applies the edits in the configuration of this start. Then warns of each other value that the shard
 /// does not have.
@@ -52,7 +50,8 @@ pub(crate) async fn keep_recording(node: &Node, config: &Config) {
             && let Ok(Some(files)) = crate::next_start::read(config)
         {
             let modified_at = config.file().and_then(|file| file.metadata().ok()?.modified().ok());
-            let are_older = modified_at.is_some_and(|modified_at| modified_at + FILE_CLOCK_LAG < changed_at);
+            let are_older = modified_at
+                .is_some_and(|modified_at| modified_at + Duration::from_millis(FILE_CLOCK_LAG_MS) < changed_at);
             config.record_superseded_edits(&files, are_older, &before);
         }
         before = now;

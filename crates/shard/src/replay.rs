@@ -109,7 +109,7 @@ impl Replay {
         let fence = if in_cluster { Fence::closed() } else { Fence::All };
         let users = Arc::new(Mutex::new(Bytes::new()));
         let newest = Arc::clone(&users);
-        let on_settings = Box::new(move |settings: &ShardSettings| *newest.lock() = settings.users.payload.clone());
+        let on_settings = Box::new(move |settings: &ShardSettings, _| *newest.lock() = settings.users.payload.clone());
         let replica = Replica::new(fence, inboxes, DynClock::new(clock), on_settings, Arc::default(), &workers)?;
         replica.begin(hash_key);
         replica.shard.transactions.history.get_or_init(Mutex::default);

@@ -76,8 +76,8 @@ enum Job {
     Copy(oneshot::Sender<Option<FeedCopy>>),
 }
 
-/// Called whenever the settings of the shard have changed.
-pub type OnSettings = Box<dyn Fn(&ShardSettings) + Send>;
+/// Called whenever the settings of the shard have changed, with the time of the entry or snapshot.
+pub type OnSettings = Box<dyn Fn(&ShardSettings, u64) + Send>;
 
 /// The state machine of a shard: the handle of its apply thread.
 #[derive(Clone)]

@@ -141,7 +141,9 @@ impl fmt::Display for Refusal {
             Self::TooManyMigrations => "too many slots are being moved",
             Self::UsersTooLarge => "the users have more than 16 MiB",
             Self::AlreadyRecovered => "the group was recovered in the meantime",
-            Self::Unreadable => "all nodes must run a version that knows this change, without hold-formats",
+            Self::Unreadable => {
+                "all nodes must run a version that knows this change, without hold-formats; start those that are down"
+            }
         };
         f.write_str(text)
     }

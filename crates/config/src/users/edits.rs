@@ -61,7 +61,7 @@ impl Config {
         if has_default_password && records::read(&self.record_path()).is_some_and(|record| record == RESTORED) {
             // The users of the backup may be unknown until the node has loaded its data.
             let names = vec![settings.users.default_user().name().to_vec()];
-            let edits = Edits { users: settings.users.clone(), names, password: None, only_closes: true };
+            let edits = Edits { users: settings.users.clone(), names, password: None, known: None, only_closes: true };
             return self.shared.users.rebuild(&settings.requirepass, |present| present.edits = Some(edits));
         }
         let has_new_line = names.iter().any(|name| name == settings.users.default_user().name());
@@ -73,7 +73,10 @@ impl Config {
         if !users.is_empty() {
             tracing::info!(users, "these users have changed in the files of this node, and now apply on all nodes");
         }
-        let edits = Edits { users: settings.users.clone(), names, password, only_closes: false };
+        let saved = self.shared.users.present.read().saved.clone();
+        // Saved users without a version stand in for a damaged copy.
+        let known = saved.map_or_else(|| Some((0, self.read_record()?)), |saved| (saved.0 > 0).then_some(saved));
+        let edits = Edits { users: settings.users.clone(), names, password, known, only_closes: false };
         self.shared.users.rebuild(&settings.requirepass, |present| present.edits = Some(edits));
     }
 
@@ -129,14 +132,26 @@ impl Config {
         let present = self.shared.users.present.read();
         let shared = present.shared.with_requirepass(requirepass);
         let Some(edits) = &present.edits else { return (shared, false) };
-        let edited = edits.apply(&shared).with_requirepass(requirepass);
+        let version = present.source.map_or(0, |(_, version)| version);
+        let edited = edits.apply(&shared, version).with_requirepass(requirepass);
         let is_altered = edited != shared;
         (edited, is_altered)
     }
 
     /// Lets the shared users apply alone, once they include the edits.
     pub fn drop_user_edits(&self) {
-        self.shared.users.rebuild(&self.current().requirepass, |present| present.edits = None);
+        self.shared.users.rebuild(&self.current().requirepass, |present| {
+            let Some(edits) = present.edits.take() else { return };
+            let version = present.source.map_or(0, |(_, version)| version);
+            let overtaken = edits.names.iter().filter(|name| edits.is_overtaken(name, &present.shared, version));
+            let users = overtaken.map(|name| String::from_utf8_lossy(name)).collect::<Vec<_>>().join(" ");
+            if !users.is_empty() {
+                tracing::warn!(
+                    users,
+                    "commands may have changed these users since, so their edits are NOT applied: use ACL SETUSER"
+                );
+            }
+        });
     }
 
     /// Records the users that the files had at the start, unless a command has read or written the files since. Call it
@@ -161,7 +176,7 @@ impl Config {
 
     /// After a change of the users: records the edits in the files that were in force `before` or after it, as after the
     /// restart or the ACL LOAD of another node. Otherwise the next start would apply them again, and undo later commands.
-    /// `files` are the settings of that start, if they are known.
+    /// The same holds for a user that the change has deleted or disabled. `files` are the settings of that start, if known.
     pub fn record_applied_users(&self, files: Option<&Settings>, before: &Users) {
         let now = self.users();
         let is_password = |password: &&[u8]| {
@@ -175,7 +190,11 @@ impl Config {
         let Some(recorded) = self.read_record().filter(|_| *record == Record::Written) else { return };
         let effective = of_files.with_requirepass(&self.current().requirepass);
         let mut names = of_files.differing_names(&recorded);
-        names.retain(|name| [before, &now].iter().any(|users| users.find(name) == effective.find(name)));
+        let is_on = |users: &Users, name: &[u8]| users.find(name).is_some_and(|user| user.is_on());
+        let is_revoked = |name: &[u8]| is_on(before, name) && !is_on(&now, name) && of_files.find(name).is_some();
+        names.retain(|name| {
+            is_revoked(name) || [before, &now].iter().any(|users| users.find(name) == effective.find(name))
+        });
         self.write_record(&recorded.with_users_of(&of_files, &names));
     }
 
@@ -202,16 +221,34 @@ pub(super) struct Edits {
     names: Vec<Vec<u8>>,
     /// A new `requirepass`.
     password: Option<Vec<u8>>,
+    /// The shared users when the node stopped, with their version.
+    known: Option<(u64, Users)>,
     /// The edits apply only if the shared user `default` needs no password.
     only_closes: bool,
 }
 
 impl Edits {
-    pub(super) fn apply(&self, users: &Users) -> Users {
+    /// Whether a command may have come after the edit of a user, while the node was down. The edit could then bring back a
+    /// deleted user or a revoked password. A deletion has no such risk.
+    fn is_overtaken(&self, name: &[u8], users: &Users, version: u64) -> bool {
+        let Some((known_version, known)) = self.known.as_ref().filter(|(known_version, _)| version > *known_version)
+        else {
+            return false;
+        };
+        let [known, shared, edited] =
+            [known, users, &self.users].map(|users| users.with_requirepass(b"").find(name).cloned());
+        let may_have_come_and_gone = shared.is_none() && version - known_version > 1;
+        edited.is_some() && shared != edited && (shared != known || may_have_come_and_gone)
+    }
+
+    /// Applies the edits to the shared users of this version.
+    pub(super) fn apply(&self, users: &Users, version: u64) -> Users {
         if self.only_closes && !users.needs_no_login() {
             return users.clone();
         }
-        let edited = users.with_users_of(&self.users, &self.names);
+        let names: Vec<_> =
+            self.names.iter().filter(|name| !self.is_overtaken(name, users, version)).cloned().collect();
+        let edited = users.with_users_of(&self.users, &names);
         match &self.password {
             Some(password) => edited.with_edited_requirepass(password),
             None => edited,

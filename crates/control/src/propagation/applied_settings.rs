@@ -1,5 +1,6 @@
 //! The settings that each replica of the node has applied. The node's configuration shows those of its home shard.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use config::{Config, ShardSettings};
@@ -17,11 +18,17 @@ pub(crate) struct ReplicaSettings {
     /// The replica has had other settings than the defaults.
     was_configured: bool,
     is_home: bool,
+    /// When each directive has last changed, by the log clock. A snapshot gives only an upper bound.
+    changed_ms: BTreeMap<&'static str, u64>,
 }
 
 impl ReplicaSettings {
     /// Records the settings that an entry or a snapshot has given the replica.
-    pub(crate) fn record(&mut self, settings: &ShardSettings, config: &Config) {
+    pub(crate) fn record(&mut self, settings: &ShardSettings, time_ms: u64, config: &Config) {
+        if let Some(before) = self.applied.as_ref().map(ShardSettings::to_pairs) {
+            let changed = settings.to_pairs().into_iter().filter(|pair| !before.contains(pair));
+            self.changed_ms.extend(changed.map(|(name, _)| (name, time_ms)));
+        }
         self.applied = Some(settings.clone());
         self.was_configured |= settings.to_pairs() != ShardSettings::default().to_pairs();
         if self.is_home {
@@ -80,6 +87,11 @@ impl AppliedSettings {
     /// Whether the replica's snapshot or log has ever changed a setting.
     pub(crate) fn was_configured(&self, replica: &Replica) -> bool {
         self.of(replica).lock().was_configured
+    }
+
+    /// Whether the replica has seen a change of this directive after a time, in ms since 1970.
+    pub(crate) fn has_changed_since(&self, replica: &Replica, directive: &str, time_ms: u64) -> bool {
+        self.of(replica).lock().changed_ms.get(directive).is_some_and(|changed_ms| *changed_ms > time_ms)
     }
 
     /// The current settings of a replica.

@@ -43,9 +43,17 @@ pub async fn set_by_leader(
 /// As [`set_by_leader`].
 pub async fn share_setting_edits(node: &ControlPlane) -> Result<(), NotDone> {
     let _sharing = node.propagation.sharing_edits.lock().await;
-    let edits = node.config.shard_edits();
+    let mut edits = node.config.shard_edits();
     if !edits.is_empty() {
-        propose_by_leader(node, &node.home(), &edits).await?;
+        let home = node.home();
+        if !await_current_settings(node, &home).await {
+            return Err(NotDone::NoMajority);
+        }
+        // The node may have been down since the edit, and have missed a later command.
+        if let Some(edited_ms) = node.config.edited_ms() {
+            edits.retain(|(name, _)| !node.propagation.applied_settings.has_changed_since(&home, name, edited_ms));
+        }
+        propose_by_leader(node, &home, &edits).await?;
         for (directive, value) in &edits {
             tracing::info!(directive, value, "set for the shard by an edit of this node's configuration");
         }

@@ -75,10 +75,10 @@ fn follow_settings(
     group: Arc<OnceLock<GroupId>>,
     copy: Arc<Mutex<ReplicaSettings>>,
 ) -> OnSettings {
-    Box::new(move |settings| {
+    Box::new(move |settings, time_ms| {
         if let Some(group) = group.get() {
             store.set_durability(*group, settings.appendfsync.into());
         }
-        copy.lock().record(settings, &config);
+        copy.lock().record(settings, time_ms, &config);
     })
 }

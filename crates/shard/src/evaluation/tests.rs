@@ -78,7 +78,7 @@ impl Member {
         let inboxes: Arc<[Inbox]> = Arc::new([Inbox::default()]);
         let keyspace = Keyspace::new(keyspace::Settings::new([1, 2]));
         let shard = Arc::new(Shard::new(keyspace, Fence::All, Arc::clone(&inboxes), Arc::default()));
-        let (machine, apply, reclaim) = StateMachine::new(Arc::clone(&shard), clock, Box::new(|_| ()));
+        let (machine, apply, reclaim) = StateMachine::new(Arc::clone(&shard), clock, Box::new(|_, _| ()));
         let apply = async { tokio::join!(apply, reclaim).0 };
         shard.formats.allow(format);
         shard.set_serving_state(ServingState::Leading);

@@ -38,7 +38,7 @@ fn machine() -> (StateMachine, Arc<Shard>, impl Future<Output = ()>) {
     let inboxes: Arc<[Inbox]> = Arc::new([Inbox::default()]);
     let shard = Arc::new(Shard::new(new_keyspace(), Fence::All, inboxes, Arc::default()));
     let (machine, apply, reclaim) =
-        StateMachine::new(Arc::clone(&shard), raft::DynClock::new(NoClock), Box::new(|_| ()));
+        StateMachine::new(Arc::clone(&shard), raft::DynClock::new(NoClock), Box::new(|_, _| ()));
     (machine, shard, async move {
         tokio::join!(apply, reclaim);
     })

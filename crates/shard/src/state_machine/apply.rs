@@ -176,7 +176,7 @@ impl Apply {
         self.parts = PendingParts::default();
         self.last_accepted = state.last_accepted;
         self.settings = state.settings;
-        (self.on_settings)(&self.settings);
+        (self.on_settings)(&self.settings, state.keyspace.clock_ms());
         state.keyspace.set_accesses(self.settings.accesses());
         for (has_any, format) in [
             (!state.scripts.is_new(), SCRIPTS_FORMAT),
@@ -290,7 +290,7 @@ impl Apply {
         let result = match (header.kind, &batch) {
             (EntryKind::Settings, _) => {
                 let applied = rules::change_settings(&mut self.settings, &mut turn.data, &mut reader, header);
-                (self.on_settings)(&self.settings);
+                (self.on_settings)(&self.settings, header.now_ms);
                 batch.iter().for_each(|batch| acknowledge(batch, &mut self.deliveries, Ok(())));
                 applied
             }
@@ -311,7 +311,7 @@ impl Apply {
             }),
             (EntryKind::Users, _) => users::replace_users(&mut self.settings, &mut reader).map(|is_news| {
                 if is_news {
-                    (self.on_settings)(&self.settings);
+                    (self.on_settings)(&self.settings, header.now_ms);
                 }
                 let result = if is_news { Ok(()) } else { Err(USERS_CHANGED) };
                 batch.iter().for_each(|batch| acknowledge(batch, &mut self.deliveries, result));

@@ -185,7 +185,7 @@ mod tests {
         let (keyspace, inboxes) = (Keyspace::new(Settings::new([3, 4])), Arc::new([Inbox::default()]));
         let shard = Arc::new(Shard::new(keyspace, Fence::All, inboxes, Arc::default()));
         let (mut machine, apply, _reclaim) =
-            StateMachine::new(Arc::clone(&shard), raft::DynClock::new(NoClock), Box::new(|_| ()));
+            StateMachine::new(Arc::clone(&shard), raft::DynClock::new(NoClock), Box::new(|_, _| ()));
         let (inline, sleeper) = (machine.inline.upgrade().unwrap(), machine.clone());
         let is_inline = |sequence, line: &str| inline.try_apply(entry(sequence, line)).is_ok();
         let test = async {

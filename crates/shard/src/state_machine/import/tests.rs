@@ -47,7 +47,7 @@ async fn the_entry_of_a_failed_command_halts_the_import() {
     let (keyspace, inboxes) = (Keyspace::new(Settings::new([3, 4])), Arc::new([Inbox::default()]));
     let shard = Arc::new(Shard::new(keyspace, Fence::All, inboxes, Arc::default()));
     let (mut machine, apply, reclaim) =
-        StateMachine::new(Arc::clone(&shard), raft::DynClock::new(NoClock), Box::new(|_| ()));
+        StateMachine::new(Arc::clone(&shard), raft::DynClock::new(NoClock), Box::new(|_, _| ()));
     let at = |offset| Stage::Following { replication_id: "id".to_owned(), offset, database: 0 };
     let state = || {
         let data = shard.data.blocking().read();

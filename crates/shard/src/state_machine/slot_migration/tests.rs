@@ -49,7 +49,7 @@ impl Side {
         let keyspace = Keyspace::new(Settings::new([3, 4]));
         let shard = Arc::new(Shard::new(keyspace, Fence::closed(), inboxes, Arc::default()));
         let (machine, apply, reclaim) =
-            StateMachine::new(Arc::clone(&shard), raft::DynClock::new(NoClock), Box::new(|_| ()));
+            StateMachine::new(Arc::clone(&shard), raft::DynClock::new(NoClock), Box::new(|_, _| ()));
         let work = async move {
             tokio::join!(apply, reclaim);
         };
