@@ -540,7 +540,7 @@ fn a_sentinel_follows_rename_command() {
 }
 
 #[test]
-fn the_status_reports_a_voting_sentinel_with_the_former_secret() {
+fn the_status_reports_sentinels_with_an_emptied_file_or_the_former_secret() {
     let _room = Room::take(4);
     let first = start(&format!("{USERS}admin-port {}\n", free_port()), &[]);
     let _second = start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]);
@@ -549,6 +549,9 @@ fn the_status_reports_a_voting_sentinel_with_the_former_secret() {
     let admin = Admin::of([&first]);
     await_reply(sentinels[0].port, &format!("SENTINEL CKQUORUM {NAME}"), "OK ");
     admin.await_well();
+    let file = sentinels[1].directory().join(FILE);
+    std::fs::write(file, "cluster-secret first-secret\n").expect("it is the test's");
+    admin.await_status(5, "would lose this master");
     admin.does("set cluster-secret next");
     admin.await_status(5, "Sentinel with the former secret");
 }

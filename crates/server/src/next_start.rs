@@ -5,7 +5,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use anyhow::{anyhow, ensure};
-use node::config::{Config, Disk, Invocation, Settings, load_with};
+use node::config::{Config, Disk, Invocation, Settings, WatchedMaster, load_with};
 use rustix::fs::{Access, access};
 
 use crate::net::listen;
@@ -29,17 +29,34 @@ pub(crate) fn check(config: &Config) -> io::Result<Settings> {
 
 /// The settings of the next start; `None` if they cannot be known.
 pub(crate) fn read(config: &Config) -> anyhow::Result<Option<Settings>> {
+    Ok(match invocation(config)? {
+        Some(Invocation::Run(loaded)) => Some(loaded.settings),
+        Some(Invocation::Sentinel(call)) => Some(call.loaded.settings),
+        _ => None,
+    })
+}
+
+/// The masters that a Sentinel would not watch after its next start, or with another login.
+pub(crate) fn lost_masters<'a>(config: &Config, watched: &'a [WatchedMaster]) -> Vec<&'a WatchedMaster> {
+    let next = match (check(config), invocation(config)) {
+        (Ok(_), Ok(Some(Invocation::Sentinel(call)))) => call.sentinel.masters,
+        (Ok(_), Ok(_)) => return Vec::new(),
+        _ => Vec::new(),
+    };
+    let is_kept = |now: &WatchedMaster| {
+        next.iter().any(|next| next.name == now.name && next.user == now.user && next.password == now.password)
+    };
+    watched.iter().filter(|master| !is_kept(master)).collect()
+}
+
+fn invocation(config: &Config) -> anyhow::Result<Option<Invocation>> {
     let arguments = environment::arguments();
     let is_pipe = |file: &Path| fs::metadata(file).is_ok_and(|file| file.file_type().is_fifo());
     // A pipe can be read only once, and a new binary may know further directives.
     if config.file().is_none_or(is_pipe) || arguments.iter().any(|word| word == b"-") || restart::is_replaced() {
         return Ok(None);
     }
-    Ok(match load_with(&arguments, &environment::read()?, &Disk).map_err(|why| anyhow!(why.location()))? {
-        Invocation::Run(loaded) => Some(loaded.settings),
-        Invocation::Sentinel(call) => Some(call.loaded.settings),
-        _ => None,
-    })
+    load_with(&arguments, &environment::read()?, &Disk).map(Some).map_err(|why| anyhow!(why.location()))
 }
 
 /// Tries only what has changed, so that the usual call is cheap.

@@ -166,17 +166,16 @@ async fn watch(
             () = stop.notified() => break,
             () = tokio::time::sleep(POLL_EVERY) => (),
         }
+        if let Some(file) = &file {
+            rewrite_config(file, &watch.lines(), &mut written);
+        }
         let watched = watch.lines().masters;
         voters.maintain(&watch.invitations(), &watched);
         if round == 0 {
             let mut faults = voters.faults(&watched);
-            if crate::next_start::check(config).is_err() {
-                faults.extend(watched.iter().map(|master| (master.name.clone(), BAD_CONFIGURATION)));
-            }
+            let lost = crate::next_start::lost_masters(config, &watched);
+            faults.extend(lost.iter().map(|master| (master.name.clone(), BAD_CONFIGURATION)));
             watch.set_voter_faults(faults);
-        }
-        if let Some(file) = &file {
-            rewrite_config(file, &watch.lines(), &mut written);
         }
     }
     voters.stop().await;

@@ -78,9 +78,11 @@ fn of_former_data(node: &Service) -> Option<Problem> {
 }
 
 fn of_configuration(node: &Service) -> Option<Problem> {
-    let text =
-        format!("has the Sentinel {}, which could not start again with its file", report(node, BAD_CONFIGURATION)?);
-    let advice = "undo the last change of that file; `cairn-server --check-config FILE --sentinel` explains an error";
+    let text = format!(
+        "has the Sentinel {}, which could not start again with its file, or would lose this master or its login",
+        report(node, BAD_CONFIGURATION)?
+    );
+    let advice = "undo the last change of that file, or restart the Sentinel if it is meant; `cairn-server --check-config FILE --sentinel` explains an error";
     node.control.home().leads().then(|| Problem { allows_restart: true, ..problem("member", text, advice) })
 }
 
