@@ -633,3 +633,14 @@ fn a_voter_whose_disk_is_too_slow_for_an_election_is_a_problem() {
     tracer.signal(Signal::TERM);
     admin.await_well();
 }
+
+#[test]
+fn a_master_to_which_no_node_can_connect_hands_over() {
+    let nodes = Nodes::create_with(3, 0, &["cluster-node-timeout 1000"]);
+    let other = wait_for("the leader of the metadata", || nodes.meta_leader(&[0, 1, 2]));
+    let key = ["a", "b", "c"].into_iter().find(|key| nodes.master_of(other, key) != other).expect("three masters");
+    let deaf = nodes.master_of(other, key);
+    assert_eq!(nodes.client(deaf).run(&format!("CONFIG SET cluster-announce-bus-port {}", free_port())), Value::ok());
+    let writes = |at: &usize| *at != deaf && nodes.ask(*at, &format!("SET {key} 1")) == Some(Value::ok());
+    wait_for("another master", || (0..3).find(writes));
+}

@@ -56,6 +56,7 @@ mod shard_status;
 mod start;
 mod superseded;
 mod throttle;
+mod unreachable;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -303,7 +303,7 @@ fn of_availability(node: &Service, replica: &Arc<Replica>) -> Option<Problem> {
             }
             Some(_) => {
                 "start the other nodes; if they are lost, send CLUSTER FAILOVER FORCE to a replica that `cairn-admin nodes` \
-                 lists for that shard, not to NODE"
+                 lists for that shard, not to NODE. If there is none, set cluster-replica-no-failover to no"
             }
         };
         Problem { is_outage: true, ..problem("leader", text, advice) }
