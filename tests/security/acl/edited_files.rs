@@ -135,16 +135,16 @@ fn a_changed_requirepass_replaces_what_a_command_has_set() {
 }
 
 #[test]
-fn a_changed_requirepass_replaces_its_hash_from_acl_save() {
+fn a_changed_requirepass_replaces_the_password_from_acl_save() {
     let files = Directory::new();
     let path = files.join("users.acl");
     write(&path, "");
     let mut server = Server::start_with_password("first", &["--aclfile", path.to_str().unwrap()]);
-    run_all(&server, &["AUTH first", "ACL SAVE"]);
+    run_all(&server, &["AUTH first", "ACL SETUSER default resetpass >saved", "ACL SAVE"]);
     for (old, new) in [("first", "second"), ("second", "second"), ("second", "third")] {
         server.replace_argument(old, new);
         restart(&mut server, new);
-        assert!(!logs_in(&server, "first"));
+        assert!(!logs_in(&server, "saved"));
     }
 }
 

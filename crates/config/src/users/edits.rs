@@ -88,19 +88,14 @@ impl Config {
             .filter(|edited| !edited.differing_names(&current).is_empty())
     }
 
-    /// A new `requirepass` that would have no effect by itself. Removing the directive is no edit. A password in the
-    /// user's line takes precedence, unless the old `requirepass` worked too, as after ACL SAVE.
+    /// A new `requirepass` that would have no effect by itself. Removing the directive is no edit.
     fn edited_requirepass(&self, settings: &Settings) -> Option<Vec<u8>> {
         let record = records::read(&self.record_path())?;
         let lines = record.split_inclusive(|byte| *byte == b'\n');
         let recorded: Vec<_> = lines.filter(|line| line.starts_with(REQUIREPASS)).collect();
         let password = &settings.requirepass;
         let is_new = !password.is_empty() && !recorded.is_empty() && !recorded.contains(&&*requirepass_line(password));
-        let is_recorded =
-            |rule: &[u8]| recorded.iter().any(|line| line.split(|byte| *byte == b' ').any(|word| word == rule));
-        let has_worked = self.users().default_user().has_rule(|rule| rule.starts_with(b"#") && is_recorded(rule));
-        (is_new && (settings.users.uses_requirepass() || has_worked) && self.shared.users.ignores(password))
-            .then(|| password.clone())
+        (is_new && self.shared.users.ignores(password)).then(|| password.clone())
     }
 
     /// Records that the `requirepass` in the file is no edit.
