@@ -552,6 +552,7 @@ fn the_status_reports_sentinels_with_an_emptied_file_or_the_former_secret() {
     let file = sentinels[1].directory().join(FILE);
     std::fs::write(file, "cluster-secret first-secret\n").expect("it is the test's");
     admin.await_status(5, "would lose this master");
+    admin.says("set requirepass next --dry-run", 0, "auth-pass");
     admin.does("set cluster-secret next");
     admin.await_status(5, "Sentinel with the former secret");
 }

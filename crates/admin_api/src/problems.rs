@@ -166,7 +166,9 @@ fn of_client_settings(cluster: &Cluster) -> impl Iterator<Item = Problem> {
     values.into_iter().filter(|(_, values)| values.len() > 1).map(|(name, _)| {
         let text = format!("the nodes differ in {name}, so clients may fail after a failover");
         let advice = match name {
-            "requirepass" => "`cairn-admin set requirepass PASSWORD --save` sets it on all",
+            "requirepass" => {
+                "`cairn-admin set requirepass PASSWORD --save` sets it on all; Sentinels need it as their auth-pass"
+            }
             _ => "make their configuration files equal, and restart them one by one",
         };
         Problem { allows_restart: true, ..warning("member", text, advice) }

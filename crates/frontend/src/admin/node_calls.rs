@@ -1,6 +1,7 @@
 //! The calls that ask individual nodes to do something: fail over, restart, recover, run a job, or change a setting.
 
 use admin_api::{CancelRequest, Cluster, ImportRequest, Node, NodeRequest, Outcome, Question, SetRequest, short_id};
+use commands::Subscribed;
 use control::ConfigCommand;
 use resp::ErrorLine;
 use topology::{Change, Setting};
@@ -10,6 +11,7 @@ use super::jobs::JobSpec;
 use super::report::{REPLACE_AFTER, REPLICATION_FACTOR};
 use super::status::cluster_status;
 use super::{ANSWER_WITHIN, CallResult, ask, changes, recovery, request_node, step};
+use crate::replication::sentinel::SENTINEL_HELLO;
 use crate::service::Service;
 
 /// Finds the node with this name. Fails if the node is unreachable.
@@ -150,6 +152,9 @@ pub(crate) async fn cancel(node: &Service, request: CancelRequest) -> CallResult
 const OTHERS_NEED_SECRET: &str =
     "WARNING: give it to all sidecars and Sentinels too, within an hour and before any node restarts";
 
+const SENTINELS_NEED_PASSWORD: &str =
+    "WARNING: send each Sentinel `SENTINEL SET NAME auth-pass PASSWORD` now, or its clients will find no master";
+
 /// Sets a directive on all nodes that answer. Each of them checks the value before any node applies it.
 pub(crate) async fn set(node: &Service, request: SetRequest) -> CallResult {
     if let Some(setting) = of_topology(&request) {
@@ -175,6 +180,10 @@ pub(crate) async fn set(node: &Service, request: SetRequest) -> CallResult {
         let mut outcome = step(format!("set {} on all nodes", request.name));
         let is_secret = ["cluster-secret", "masterauth"].iter().any(|name| request.name.eq_ignore_ascii_case(name));
         outcome.steps.extend(is_secret.then(|| OTHERS_NEED_SECRET.to_owned()));
+        let is_login = request.name.eq_ignore_ascii_case("requirepass");
+        let has_sentinels = node.notifier.subscriber_index.subscriber_count(Subscribed::Channel, SENTINEL_HELLO) > 0
+            || cluster.nodes.iter().any(|shown| shown.role == "voter");
+        outcome.steps.extend((is_login && has_sentinels).then(|| SENTINELS_NEED_PASSWORD.to_owned()));
         return Ok(outcome);
     }
     let silent: Vec<String> = silent.iter().map(|shown| shown.address.clone()).collect();

@@ -53,7 +53,7 @@ fn of_sentinels(node: &Service) -> Option<Problem> {
     let (text, advice) = match too_few_sentinels(node) {
         Some(0) => (
             "has no Sentinel left, so its clients find no master".into(),
-            "start two Sentinels; if they run, their logs say why they cannot log in",
+            "start two Sentinels; if they run, their logs say why they cannot log in, as with a wrong auth-pass",
         ),
         Some(_) => (
             "has only one Sentinel, without which its clients find no master".into(),
@@ -101,7 +101,8 @@ fn of_sentinel_secret(node: &Service) -> Option<Problem> {
     (has_changed && home.leads() && needs_vote()).then(|| {
         let text = "has a Sentinel whose auth-pass has changed, so it may not vote after its restart".to_owned();
         let advice =
-            "give the Sentinels a cluster-secret, with the masterauth of the servers. Then restart them one by one";
+            "give the Sentinels a cluster-secret, with the masterauth of the servers, or else their requirepass. \
+             Then restart them one by one";
         Problem { allows_restart: true, ..problem("member", text, advice) }
     })
 }
