@@ -175,6 +175,7 @@ fn long_transactions_across_shards() {
 }
 
 fn run_across_shards(script: &str) {
-    let cluster = capped_cluster(6 * GIB);
+    // A reply must reach 1 GB before it reaches its share of the memory, also while earlier requests are being freed.
+    let cluster = capped_cluster(8 * GIB);
     run_paragraph(script, &cluster.list, cluster.proxy_port(0));
 }
