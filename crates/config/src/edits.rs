@@ -116,9 +116,9 @@ impl Config {
         self.write_settings_record(&[lines, written].concat());
     }
 
-    /// After a change of the settings: records the edits in the `files` that must not undo it, or a later one, at the next
-    /// start. These are the edits that were in force `before` or after it, and if the files `are_older` than the change,
-    /// any edit of a changed directive.
+    /// Keeps the next start from undoing a change of the settings. For each directive that differs from `before`, records
+    /// its line in `files` if that line has the old or the new value. If the files `are_older` than the change, records
+    /// the line whatever its value.
     pub fn record_superseded_edits(&self, files: &Settings, are_older: bool, before: &Settings) {
         let _recording = self.shared.recording.lock();
         let Some(mut recorded) = self.read_settings_record() else { return };

@@ -304,7 +304,7 @@ impl Config {
         if self.is_saving_users(self.users_version()) { 0 } else { version }
     }
 
-    /// Ends the saved users as soon as the shared ones are no older.
+    /// Records that the data is loaded. The shared users replace the saved ones once they have reached their version.
     pub fn record_loaded_users(&self) {
         self.shared.users.rebuild(&self.current().requirepass, |present| present.is_loaded = true);
     }

@@ -169,9 +169,8 @@ impl Config {
         }
     }
 
-    /// After a change of the users: records the edits in the files that were in force `before` or after it, as after the
-    /// restart or the ACL LOAD of another node. Otherwise the next start would apply them again, and undo later commands.
-    /// The same holds for a user that the change has deleted or disabled. `files` are the settings of that start, if known.
+    /// Keeps the next start from undoing a change of the users. Records an edited user if the edit was in force `before` or
+    /// after the change, or if the change has deleted or disabled that user. `files` are the settings of the next start.
     pub fn record_applied_users(&self, files: Option<&Settings>, before: &Users) {
         let now = self.users();
         let is_password = |password: &&[u8]| {

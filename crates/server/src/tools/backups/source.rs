@@ -467,8 +467,8 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// A warning if the server follows Redis or Valkey and has lost that link. HELLO needs no permission, so the user of
-    /// an ordinary backup needs none for INFO.
+    /// A warning if the server follows Redis or Valkey and has lost that link. Asks for the role with HELLO first,
+    /// so that the backup of a master needs no permission for INFO.
     pub(super) fn stale_follower(&mut self) -> Option<String> {
         let [shard] = &self.listed[..] else { return None };
         let address = self.leaders.get(&shard.id)?.clone();
