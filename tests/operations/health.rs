@@ -634,13 +634,24 @@ fn a_voter_whose_disk_is_too_slow_for_an_election_is_a_problem() {
     admin.await_well();
 }
 
-#[test]
-fn a_master_to_which_no_node_can_connect_hands_over() {
+/// Makes a master announce a closed peer port, and waits until another node takes its writes.
+fn hide_peer_port(leads_metadata: bool) {
     let nodes = Nodes::create_with(3, 0, &["cluster-node-timeout 1000"]);
-    let other = wait_for("the leader of the metadata", || nodes.meta_leader(&[0, 1, 2]));
-    let key = ["a", "b", "c"].into_iter().find(|key| nodes.master_of(other, key) != other).expect("three masters");
-    let deaf = nodes.master_of(other, key);
+    let meta = wait_for("the leader of the metadata", || nodes.meta_leader(&[0, 1, 2]));
+    let is_meant = |key: &&str| (nodes.master_of(meta, key) == meta) == leads_metadata;
+    let key = ["a", "b", "c"].into_iter().find(is_meant).expect("three masters");
+    let deaf = nodes.master_of(meta, key);
     assert_eq!(nodes.client(deaf).run(&format!("CONFIG SET cluster-announce-bus-port {}", free_port())), Value::ok());
     let writes = |at: &usize| *at != deaf && nodes.ask(*at, &format!("SET {key} 1")) == Some(Value::ok());
     wait_for("another master", || (0..3).find(writes));
+}
+
+#[test]
+fn a_master_to_which_no_node_can_connect_hands_over() {
+    hide_peer_port(false);
+}
+
+#[test]
+fn a_leader_of_the_metadata_to_which_no_node_can_connect_hands_over() {
+    hide_peer_port(true);
 }

@@ -6,3 +6,4 @@ pub(crate) mod promotion;
 pub(crate) mod sentinels;
 pub(crate) mod state;
 pub(crate) mod successor;
+mod unreachable;

@@ -56,7 +56,6 @@ mod shard_status;
 mod start;
 mod superseded;
 mod throttle;
-mod unreachable;
 
 use std::sync::Arc;
 use std::time::Duration;

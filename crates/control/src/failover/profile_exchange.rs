@@ -5,6 +5,7 @@
 //! its followers for their memory (replicas/health.rs).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use config::PEER_PORT_OFFSET;
@@ -13,6 +14,7 @@ use raft::{Clock, Member, NodeId, PeerAddress, ReplicaId, Status};
 use crate::control_plane::ControlPlane;
 use crate::failover::profile::{DEFAULT_PRIORITY, Profile};
 use crate::failover::promotion::forget_ended_promotions;
+use crate::failover::unreachable::UnreachableLeader;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask_each;
@@ -27,16 +29,19 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 
 /// Keeps the profiles of the other nodes up to date, for as long as the node lives.
 pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
+    let mut unreachable = UnreachableLeader::default();
     loop {
         let home = node.home();
         let before = home.status();
         let asked = shard_peers(&node);
         let profiles = ask_each(&transport, &asked, &Request::Profile, ANSWER_WITHIN);
         let (answers, is_memory_tight) = tokio::join!(profiles, health::poll(&node, &transport, ANSWER_WITHIN));
+        let profile_count = answers.iter().filter(|answer| matches!(answer, Some(Answer::Profile(_)))).count();
         let profile = |answer| if let Answer::Profile(profile) = answer { profile } else { Profile::default() };
         let round = asked.iter().zip(answers).map(|(other, answer)| (other.node, answer.map(profile)));
         node.failover.profiles.record(round.collect(), &node.clock);
         forget_ended_promotions(&node);
+        unreachable.maybe_hand_over(&node, profile_count).await;
         let is_unclear = |leader: &Member| node.cluster().is_none() && !node.may_serve_in(leader, before.term);
         let is_urgent = is_memory_tight || before.leader.as_ref().is_some_and(is_unclear);
         let pause = if is_urgent { ASK_LEADER_EVERY } else { ASK_EVERY };
@@ -46,6 +51,12 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
         let mut status = home.watch_status();
         drop(tokio::time::timeout(node.until_next(pause), status.wait_for(has_changed)).await);
     }
+}
+
+/// This node's answer to [`Request::Profile`].
+pub(crate) fn answer(node: &ControlPlane) -> Answer {
+    node.failover.was_asked.store(true, Ordering::Relaxed);
+    Answer::Profile(node.profile(node.id()))
 }
 
 /// The nodes whose profiles this node needs: the members of its shards, or all nodes if it acts as a Sentinel for all
@@ -92,7 +103,7 @@ impl ControlPlane {
             is_announced: announced.announced && !home.shard.checks.is_fenced(),
             host: host.to_owned(),
             port,
-            serving_term: if home.leads() { home.leading_term.load(std::sync::atomic::Ordering::Acquire) } else { 0 },
+            serving_term: if home.leads() { home.leading_term.load(Ordering::Acquire) } else { 0 },
         }
     }
 

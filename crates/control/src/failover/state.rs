@@ -1,6 +1,7 @@
 //! The node's failover state: the profiles and Sentinel ports of other nodes, and this node's own promotions.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use raft::{Clock, GroupId, NodeId};
@@ -17,6 +18,8 @@ const REQUESTED_FOR_NS: u64 = 6_000_000_000;
 #[derive(Default)]
 pub(crate) struct FailoverState {
     pub(super) profiles: Profiles,
+    /// A peer has asked for this node's profile since the last round.
+    pub(super) was_asked: AtomicBool,
     pub(super) promotions: Promotions,
     /// The Sentinel addresses of other nodes.
     pub(super) sentinels: Mutex<Sentinels>,

@@ -10,6 +10,7 @@ use raft::{Class, Clock, GroupId, Member, NodeId, PeerService, ReplicaId};
 
 use crate::check::answer_check;
 use crate::control_plane::ControlPlane;
+use crate::failover::profile_exchange;
 use crate::failover::promotion::request_promotion;
 use crate::identity::single_process;
 use crate::migration::precheck::answer_migration_check;
@@ -189,7 +190,7 @@ impl Peers {
             }
             Some(Request::Formats) => Answer::Formats(negotiation::local_formats(&self.node)),
             Some(Request::Listeners) => Answer::Listeners(announced::local(&self.node.config.current())),
-            Some(Request::Profile) => Answer::Profile(self.node.profile(self.node.id())),
+            Some(Request::Profile) => profile_exchange::answer(&self.node),
             Some(Request::Health(group)) => health::answer(&self.node, group),
             Some(Request::Check { group, id, version: shard::DIGEST_VERSION, query }) => {
                 answer_check(&self.node, group, id, &query)

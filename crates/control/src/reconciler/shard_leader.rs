@@ -8,7 +8,6 @@ use topology::{Change, ShardId};
 
 use super::members::{CallerAction, change_members};
 use super::migration::lost_outcomes;
-use super::unreachable::UnreachableLeader;
 use super::{CheckSchedule, Reconciler, report_changes};
 use crate::check::is_outvoted;
 use crate::control_plane::ControlPlane;
@@ -23,9 +22,7 @@ pub(super) async fn reconcile_shard(reconciler: Reconciler, shard: ShardId, repl
     let mut functions = FunctionsProposer::default();
     // The last term in which this replica has made sure that it knows the newest topology.
     let mut caught_up_term = 0;
-    let mut unreachable = UnreachableLeader::default();
     while checks.next().await {
-        unreachable.maybe_hand_over(&reconciler, &replica).await;
         // A follower records this too, because it admits writes as soon as it leads.
         cluster
             .topology()
