@@ -258,7 +258,14 @@ impl Tls {
                 self.renew_peers();
             }
             Err((directive, why)) => {
-                tracing::error!("{cause}: the earlier certificates and revocation lists stay in use: {directive} {why}")
+                let earlier = self.material().filter(|_| !settings.tls.crl_file.is_empty());
+                let renewed = earlier.and_then(|earlier| earlier.with_new_revocations(&settings).ok());
+                let lists = if renewed.is_some() { "" } else { " and revocation lists" };
+                tracing::error!("{cause}: the earlier certificates{lists} stay in use: {directive} {why}");
+                if let Some(renewed) = renewed {
+                    self.install(Some(Arc::new(renewed)));
+                    self.renew_peers();
+                }
             }
         }
     }

@@ -30,9 +30,12 @@ fn a_client_is_refused_once_the_revocation_list_has_its_certificate() {
     };
     assert!(is_admitted("client"));
 
+    // Another file that does not load holds back no revocation.
+    fs::rename(authority.path("server.key"), authority.path("moved.key")).unwrap();
     ca(&["-revoke", "client.crt"]);
     publish();
     wait_for("the refusal", || (!is_admitted("client")).then_some(()));
+    fs::rename(authority.path("moved.key"), authority.path("server.key")).unwrap();
     assert!(is_admitted("other"));
     wait_for("the reason", || server.process().output().contains("it is in tls-crl-file").then_some(()));
 

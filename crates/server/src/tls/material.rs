@@ -7,7 +7,7 @@
 //! - Connections between nodes use a `ServerConfig` and a `ClientConfig`. Both ends must authenticate as nodes.
 //! - Connections to other servers use a `ClientConfig`.
 //!
-//! Loading is all or nothing: after an error no part of the new material is used.
+//! After an error no new certificate or key is used. New revocation lists apply even then.
 
 use std::fs;
 use std::path::Path;
@@ -58,6 +58,14 @@ pub(crate) struct TlsMaterial {
     pub(super) warnings: Vec<String>,
     /// The files from which the material was loaded.
     pub(super) files: Files,
+    credentials: Arc<Credentials>,
+}
+
+/// The content of all files except the revocation lists.
+struct Credentials {
+    identity: Identity,
+    for_servers: Option<Identity>,
+    listed: Vec<Authority>,
 }
 
 /// The rustls configurations for accepting and for opening connections between nodes.
@@ -72,25 +80,38 @@ impl TlsMaterial {
         let tls = &settings.tls;
         // Record the files' versions BEFORE reading them, so that a change in between is detected later.
         let files = files(tls);
-        let provider = provider(tls);
         let identity = KeyPair::own(tls).load()?;
         let for_servers = KeyPair::for_servers(tls).map(|pair| pair.load()).transpose()?;
-        let listed = authorities(tls)?;
-        let (roots, versions) = (Arc::new(trust_store(tls, &listed)?), versions(tls));
+        Self::build(settings, Arc::new(Credentials { identity, for_servers, listed: authorities(tls)? }), files)
+    }
+
+    /// Keeps the certificates and keys, and reads the revocation lists again.
+    pub(super) fn with_new_revocations(&self, settings: &Settings) -> Result<Self, Refusal> {
+        // The result matches no state of the files, so that the next change loads them all.
+        Self::build(settings, Arc::clone(&self.credentials), Files::new())
+    }
+
+    fn build(settings: &Settings, credentials: Arc<Credentials>, files: Files) -> Result<Self, Refusal> {
+        let tls = &settings.tls;
+        let provider = provider(tls);
+        let Credentials { identity, for_servers, listed } = &*credentials;
+        let (roots, versions) = (Arc::new(trust_store(tls, listed)?), versions(tls));
         let of_peers = Verifier::new(&roots, Peer::Node);
         let now = UnixTime::since_unix_epoch(Duration::from_secs(super::now().unsigned_abs()));
-        let own_fault = of_peers.authority_fault(&identity, now);
+        let own_fault = of_peers.authority_fault(identity, now);
         let warnings = listed.iter().zip(roots.faults(now)).filter_map(|((directive, found), fault)| {
             let (place, name) = (&found.place, found.certificate.name());
             Some(format!("{directive} {place}: a certificate from {name} may be refused, because {}", fault?))
         });
-        let trusts_itself = of_peers.accepts(&identity, now.as_secs());
+        let trusts_itself = of_peers.accepts(identity, now.as_secs());
         let warnings = warnings.chain(file_warnings(settings, trusts_itself)).collect();
-        let intermediates = for_servers.iter().chain([&identity]).flat_map(|own| of_peers.needed_intermediates(own));
-        let trusted = listed.into_iter().map(|(_, found)| found.certificate);
+        let intermediates = for_servers.iter().chain([identity]).flat_map(|own| of_peers.needed_intermediates(own));
+        let trusted = listed.iter().map(|(_, found)| found.certificate.clone());
         let authority = trusted.chain(intermediates).min_by_key(|it| it.not_after);
-        let (for_servers, resolver_for_servers) = for_servers.map(|it| (it.certificate, it.resolver)).unzip();
-        let Identity { certificate: own, resolver, .. } = identity;
+        let (for_servers, resolver_for_servers) =
+            for_servers.as_ref().map(|it| (it.certificate.clone(), Arc::clone(&it.resolver))).unzip();
+        let own = identity.certificate.clone();
+        let resolver = Arc::clone(&identity.resolver);
         let wrong = |why: rustls::Error| ("tls-protocols", why.to_string());
         let serving = || ServerConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(&versions);
 
@@ -136,7 +157,19 @@ impl TlsMaterial {
             (Some(Peers { accept: Arc::new(accept), dial: nodes }), Some(outgoing))
         };
         let clients = Arc::new(clients);
-        Ok(Self { clients, peers, outgoing, own, for_servers, authority, trusts_itself, own_fault, warnings, files })
+        Ok(Self {
+            clients,
+            peers,
+            outgoing,
+            own,
+            for_servers,
+            authority,
+            trusts_itself,
+            own_fault,
+            warnings,
+            files,
+            credentials,
+        })
     }
 
     /// Fails if the node's certificate has expired or is not valid yet.
