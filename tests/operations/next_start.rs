@@ -4,7 +4,9 @@ use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
 
+use super::admin_cli::Admin;
 use super::health::alone;
+use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::server::{CAIRN, FILE, free_port};
 use crate::harness::{Directory, Value};
 
@@ -126,4 +128,13 @@ fn check_config_may_follow_the_file() {
         let checked = Command::new(CAIRN).args([FILE, "--check-config"]).current_dir(files.path()).output().unwrap();
         assert_eq!(checked.status.success(), is_valid, "{checked:?}");
     }
+}
+
+#[test]
+fn a_node_at_maxclients_still_reports_its_files() {
+    let nodes = Nodes::create_with(3, 0, &[&format!("admin-port {FREE_PORT}")]);
+    let mut client = nodes.client(0);
+    assert_eq!(client.run("CONFIG SET maxclients 1"), Value::ok());
+    fs::write(nodes.list[0].directory().join(FILE), "no-such-directive 1\n").unwrap();
+    Admin::of([&nodes.list[1]]).await_status(6, "could not start again");
 }

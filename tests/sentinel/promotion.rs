@@ -186,7 +186,7 @@ fn the_status_reports_the_last_sentinel() {
     admin.await_well();
     assert_eq!(admin.run(&stop).0, 0);
     drop((voter, other));
-    admin.await_status(5, "has no Sentinel left");
+    admin.await_status(6, "has no Sentinel left");
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn the_next_master_reports_lost_sentinels_too() {
     wait_for("the Sentinel", || next.client().run("CLIENT LIST").text().contains("name=sentinel-").then_some(()));
     drop(sentinel);
     wait_for("the failover", || (next.client().run("REPLICAOF NO ONE") == Value::ok()).then_some(()));
-    admin.await_status(5, &format!("{} has no Sentinel left", next.port));
+    admin.await_status(6, &format!("{} has no Sentinel left", next.port));
 }
 
 #[test]
@@ -236,9 +236,12 @@ fn the_status_reports_a_sentinel_that_would_restart_with_another_secret_or_not_a
     wait_for("the directory of its voter", || voter.exists().then_some(()));
     assert_eq!(sentinels[0].client().run(&format!("SENTINEL SET {NAME} auth-pass second-secret")), Value::ok());
     admin.await_status(5, "auth-pass has changed");
-    let file = sentinels[1].directory().join(FILE);
-    std::fs::write(file, format!("{lines}no-such-directive 1\n")).expect("it is the test's");
-    admin.await_status(5, "could not start again with its file");
+    for sentinel in sentinels.iter().rev() {
+        let file = sentinel.directory().join(FILE);
+        std::fs::write(file, format!("{lines}no-such-directive 1\n")).expect("it is the test's");
+        admin.await_status(5, &format!("{}, which could not start again with its file", sentinel.port));
+    }
+    admin.says("status", 5, &format!("{}, which could not start again", sentinels[1].port));
 }
 
 #[test]

@@ -86,7 +86,7 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         found.push(problem("member", text, "correct its cluster-announce-ip, -port, -tls-port or -bus-port"));
     }
     if certificate_seconds(node) == Some(0) {
-        let advice = "renew it: new TLS connections fail. `INFO tls` there shows which one";
+        let advice = "renew it: new TLS connections fail. `INFO tls` there shows which one; remove it if it is a CA that nobody uses";
         let expired = problem("certificate", "has an expired certificate".to_owned(), advice);
         found.push(Problem { is_outage: true, allows_restart: true, ..expired });
     }
@@ -195,9 +195,11 @@ pub(super) fn why_no_connections(node: &Service) -> Option<&'static str> {
     if node.clients.len() >= node.config.current().maxclients as usize {
         return Some("close idle clients, or raise maxclients");
     }
-    let failed_ms = node.clients.accept_failed_ms.load(Ordering::Relaxed);
-    (node.clock.wall_ms().abs_diff(failed_ms) < ACCEPT_FAILURE_MS)
-        .then_some("raise its limit of open files; see its log")
+    lacks_descriptors(node).then_some("raise its limit of open files; see its log")
+}
+
+fn lacks_descriptors(node: &Service) -> bool {
+    node.clock.wall_ms().abs_diff(node.clients.accept_failed_ms.load(Ordering::Relaxed)) < ACCEPT_FAILURE_MS
 }
 
 /// Whether a replica could not take over now, or would not after a restart.

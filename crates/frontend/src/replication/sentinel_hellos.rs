@@ -1,6 +1,6 @@
 //! When each Sentinel has last published its hello message on this server, and which faults it reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use adapters::sentinel::{REPORTS, STRAY};
 use parking_lot::Mutex;
@@ -118,8 +118,8 @@ impl SentinelHellos {
         Some(last.address.clone())
     }
 
-    /// The address in a current report of this kind, which is one of [`REPORTS`].
-    pub(crate) fn report(&self, kind: &str, now_ns: u64) -> Option<String> {
+    /// The addresses in the current reports of this kind, which is one of [`REPORTS`].
+    pub(crate) fn reports(&self, kind: &str, now_ns: u64) -> BTreeSet<String> {
         let all = self.by_id.lock();
         // A Sentinel may have got the address of another one that was removed.
         let watches = |address: &str| {
@@ -128,7 +128,11 @@ impl SentinelHellos {
         let is_current = |(address, at_ns): &&(String, u64)| {
             now_ns.saturating_sub(*at_ns) < REPORT_NS && !(kind == STRAY && watches(address))
         };
-        all.values().filter_map(|heard| heard.reports.get(kind)).find(is_current).map(|(address, _)| address.clone())
+        all.values()
+            .filter_map(|heard| heard.reports.get(kind))
+            .filter(is_current)
+            .map(|(address, _)| address.clone())
+            .collect()
     }
 }
 

@@ -3,7 +3,7 @@
 use admin_api::{Problem, Warning};
 use config::{Settings, Users};
 
-use super::{problem, warning, why_no_connections};
+use super::{lacks_descriptors, problem, warning};
 use crate::service::Service;
 
 #[derive(Default)]
@@ -22,7 +22,7 @@ impl NextStart {
         let next = match read(node) {
             Ok(next) => next,
             // A node without free descriptors cannot read its files, and reports that.
-            Err(_) if why_no_connections(node).is_some() => return Self::default(),
+            Err(_) if lacks_descriptors(node) => return Self::default(),
             Err((why, advice)) => {
                 let problem = problem("member", format!("could not start again, because {why}"), advice);
                 return Self { problem: Some(problem), ..Self::default() };

@@ -1,5 +1,7 @@
 //! The problems that follow from the hello messages and the reports of Sentinels.
 
+use std::collections::BTreeSet;
+
 use adapters::sentinel::{BAD_CONFIGURATION, CHANGED_SECRET, FORMER_DATA, OTHER_DATA, SECOND_MASTER, STRAY, UNREACHED};
 use admin_api::Problem;
 use commands::Subscribed;
@@ -11,14 +13,10 @@ use crate::service::Service;
 
 /// The problems of the Sentinels themselves.
 pub(super) fn problems(node: &Service) -> impl Iterator<Item = Problem> {
-    [
-        of_former_data(node),
-        of_sentinels(node).or_else(|| of_sentinel_secret(node)),
-        of_stray_sentinel(node),
-        of_configuration(node),
-    ]
-    .into_iter()
-    .flatten()
+    [of_former_data(node), of_sentinels(node).or_else(|| of_sentinel_secret(node)), of_stray_sentinel(node)]
+        .into_iter()
+        .flatten()
+        .chain(reports(node, BAD_CONFIGURATION).into_iter().filter_map(|sentinel| of_configuration(node, &sentinel)))
 }
 
 /// Sentinels also see a second master at which the servers cannot log in, or whose replicas are down.
@@ -46,11 +44,16 @@ pub(super) fn last_of_a_name(node: &Service) -> Option<String> {
 }
 
 fn report(node: &Service, kind: &str) -> Option<String> {
-    node.replication.sentinel_hellos.report(kind, node.clock.monotonic_ns())
+    reports(node, kind).pop_first()
+}
+
+fn reports(node: &Service, kind: &str) -> BTreeSet<String> {
+    node.replication.sentinel_hellos.reports(kind, node.clock.monotonic_ns())
 }
 
 fn of_sentinels(node: &Service) -> Option<Problem> {
-    let (text, advice) = match too_few_sentinels(node) {
+    let count = too_few_sentinels(node);
+    let (text, advice) = match count {
         Some(0) => (
             "has no Sentinel left, so its clients find no master".into(),
             "start two Sentinels; if they run, their logs say why they cannot log in, as with a wrong auth-pass",
@@ -66,7 +69,7 @@ fn of_sentinels(node: &Service) -> Option<Problem> {
             return Some(problem("member", text, advice));
         }
     };
-    Some(Problem { allows_restart: true, ..problem("member", text, advice) })
+    Some(Problem { is_outage: count == Some(0), allows_restart: true, ..problem("member", text, advice) })
 }
 
 fn of_former_data(node: &Service) -> Option<Problem> {
@@ -77,10 +80,9 @@ fn of_former_data(node: &Service) -> Option<Problem> {
     node.control.home().leads().then(|| Problem { allows_restart: true, ..problem("member", text, advice) })
 }
 
-fn of_configuration(node: &Service) -> Option<Problem> {
+fn of_configuration(node: &Service, sentinel: &str) -> Option<Problem> {
     let text = format!(
-        "has the Sentinel {}, which could not start again with its file, or would lose this master or its login",
-        report(node, BAD_CONFIGURATION)?
+        "has the Sentinel {sentinel}, which could not start again with its file, or would lose this master or its login"
     );
     let advice = "undo the last change of that file, or restart the Sentinel if it is meant; `cairn-server --check-config FILE --sentinel` explains an error";
     node.control.home().leads().then(|| Problem { allows_restart: true, ..problem("member", text, advice) })
