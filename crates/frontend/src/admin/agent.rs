@@ -81,7 +81,7 @@ async fn answer(node: &Arc<Service>, jobs: &Jobs, question: Question) -> Vec<u8>
         Question::Lead if control.cluster().is_some() => {
             encode(control::request_leadership(control, false).await.map_err(error_line))
         }
-        Question::Lead => encode(control::take_leadership(control).await.map_err(error_line)),
+        Question::Lead => encode(lead(node).await),
         Question::Restart => encode(restart(node, jobs, Restart::Upgraded)),
         Question::Resync => encode(resync(node, jobs).await),
         Question::Check(request) => encode_ok(check::of_led_shards(node, &request)),
@@ -148,4 +148,15 @@ async fn set(node: &Service, request: SetRequest) -> CallResult<()> {
     node.change_settings(&plan);
     control::replace_shared_settings(&node.control, &plan).await;
     if request.save { node.config.rewrite_file().map_err(|why| ErrorLine::new(why.to_string())) } else { Ok(()) }
+}
+
+/// Outside of a cluster: makes this server the master, and waits until it takes writes.
+async fn lead(node: &Service) -> CallResult<()> {
+    const SERVES_WITHIN: Duration = Duration::from_secs(3);
+    control::take_leadership(&node.control).await.map_err(error_line)?;
+    let mut status = node.control.home().watch_status();
+    match tokio::time::timeout(SERVES_WITHIN, status.wait_for(|status| status.leads() && status.ready)).await {
+        Ok(Ok(_)) => Ok(()),
+        _ => Err("ERR The new master takes no writes yet: see `cairn-admin status`".into()),
+    }
 }
