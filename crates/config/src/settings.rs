@@ -434,6 +434,11 @@ impl Settings {
         if self.port == 0 { self.tls_port } else { self.port }
     }
 
+    /// The client port that a master and Sentinels are told: `replica-announce-port`, if that is set.
+    pub fn replica_port(&self) -> u16 {
+        if self.replication.announce_port == 0 { self.client_port() } else { self.replication.announce_port }
+    }
+
     /// The peer port. Only a node with `initial-members` or `cluster-enabled` has one.
     pub fn peer_port(&self) -> Option<u16> {
         match (self.has_peers(), self.cluster_port, self.client_port()) {

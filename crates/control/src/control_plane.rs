@@ -400,11 +400,7 @@ impl ControlPlane {
         let peer_address = hostport::join(host, settings.on_demand_peer_port()?);
         let client_address = match peering.is_vote_only {
             true => peer_address.clone(),
-            false => {
-                let announced = &settings.replication;
-                let port = if announced.announce_port == 0 { settings.client_port() } else { announced.announce_port };
-                hostport::join(announced.announced_host().unwrap_or(host), port)
-            }
+            false => hostport::join(settings.replication.announced_host().unwrap_or(host), settings.replica_port()),
         };
         Some(Member { replica, node: self.id(), peer_address, client_address, is_vote_only: peering.is_vote_only })
     }

@@ -15,16 +15,17 @@ use crate::{initial_members, tls};
 /// Returns the settings of the next start. Fails if that start would fail, or would not take the place of this process.
 /// The error quotes no secret.
 pub(crate) fn check(config: &Config) -> io::Result<Settings> {
-    let checked = || {
-        let mut next = match read(config)? {
-            Some(next) => compare(config, &next).map(|()| next)?,
-            None => Settings::clone(&config.current()),
-        };
-        check_outputs(&next)?;
-        files::make_absolute(&mut next)?;
-        anyhow::Ok(next)
+    read(config).and_then(|next| validate(config, next)).map_err(|why| io::Error::other(format!("{why:#}")))
+}
+
+fn validate(config: &Config, next: Option<Settings>) -> anyhow::Result<Settings> {
+    let mut next = match next {
+        Some(next) => compare(config, &next).map(|()| next)?,
+        None => Settings::clone(&config.current()),
     };
-    checked().map_err(|why| io::Error::other(format!("{why:#}")))
+    check_outputs(&next)?;
+    files::make_absolute(&mut next)?;
+    Ok(next)
 }
 
 /// The settings of the next start; `None` if they cannot be known.
@@ -38,9 +39,11 @@ pub(crate) fn read(config: &Config) -> anyhow::Result<Option<Settings>> {
 
 /// The masters that a Sentinel would not watch after its next start, or with another login.
 pub(crate) fn lost_masters<'a>(config: &Config, watched: &'a [WatchedMaster]) -> Vec<&'a WatchedMaster> {
-    let next = match (check(config), invocation(config)) {
-        (Ok(_), Ok(Some(Invocation::Sentinel(call)))) => call.sentinel.masters,
-        (Ok(_), Ok(_)) => return Vec::new(),
+    let next = match invocation(config) {
+        Ok(Some(Invocation::Sentinel(call))) => {
+            validate(config, Some(call.loaded.settings)).and(Ok(call.sentinel.masters)).unwrap_or_default()
+        }
+        Ok(_) if validate(config, None).is_ok() => return Vec::new(),
         _ => Vec::new(),
     };
     let is_kept = |now: &WatchedMaster| {

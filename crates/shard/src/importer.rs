@@ -147,7 +147,7 @@ impl Importer {
     fn hold(&self, commands: Vec<u8>, count: usize) {
         let count = u32::try_from(count).expect("an entry is shorter than 4 GiB");
         let batch = Batch::of_import(&self.last, commands, count, self.clock.monotonic_ns());
-        self.replica.shard.batches.propose_imported(batch);
+        self.replica.shard.batches.propose(batch);
     }
 
     /// Waits until all proposed entries are applied.

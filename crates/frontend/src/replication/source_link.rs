@@ -126,9 +126,7 @@ impl SourceLink {
 
     /// Introduces this server as a replica.
     pub(crate) async fn introduce(self, settings: &Settings) -> io::Result<MasterLink<DynStream>> {
-        let announced = &settings.replication;
-        let port = if announced.announce_port == 0 { settings.client_port() } else { announced.announce_port };
-        MasterLink::introduce(self.0, announced.announced_host(), port).await
+        MasterLink::introduce(self.0, settings.replication.announced_host(), settings.replica_port()).await
     }
 }
 

@@ -4,8 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
-use super::{Batches, Shard};
-use crate::batch::Batch;
+use super::Shard;
 
 /// The status of an import, readable without the data lock.
 #[derive(Default)]
@@ -40,14 +39,5 @@ impl Shard {
     /// accepts writes again as soon as no import is running.
     pub fn follow_source(&self, follows: bool) {
         self.applied.import.has_source.store(follows, Ordering::Relaxed);
-    }
-}
-
-impl Batches {
-    /// Proposes an entry of an import, ahead of the open batch. The entry takes effect only if it is the next one of
-    /// its import.
-    pub(crate) fn propose_imported(&self, import: Batch) {
-        self.hold(import);
-        self.due.notify_one();
     }
 }

@@ -45,7 +45,7 @@ impl Batches {
         self.propose(Batch::of_users(version, payload, now_ns));
     }
 
-    fn propose(&self, batch: Batch) {
+    pub(crate) fn propose(&self, batch: Batch) {
         self.hold(batch);
         self.due.notify_one();
     }

@@ -35,9 +35,7 @@ pub(crate) async fn watch(node: &Service) {
     while node.config.current().sentinel_port != 0 && node.control.cluster().is_none() {
         tokio::time::sleep(TRY_EVERY).await;
         let settings = node.config.current();
-        let port = Some(settings.replication.announce_port)
-            .filter(|port| *port != 0)
-            .unwrap_or_else(|| settings.client_port());
+        let port = settings.replica_port();
         let announced = settings.replication.announced_host().map(|host| Member { host: host.to_owned(), port });
         if let Some(address) = announced.as_ref().filter(|_| announced != reached)
             && let Ok(Ok(_)) = tokio::time::timeout(TRY_EVERY, (node.process.connect)(address.to_string())).await
