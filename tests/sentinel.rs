@@ -2,6 +2,7 @@
 
 pub(crate) mod promotion;
 mod second_master;
+mod status;
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ChildStdout, Stdio};

@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 
 use super::{NAME, await_answer, told_master};
-use crate::harness::nodes::{FREE_PORT, Nodes};
+use crate::harness::nodes::Nodes;
 use crate::harness::room::Room;
 use crate::harness::server::{CAIRN, FILE, free_port};
 use crate::harness::trio::Trio;
@@ -158,122 +158,6 @@ fn the_replica_of_a_pair_stops_a_master_that_has_returned_empty() {
     assert_eq!(await_increment(second.port), 2);
     assert_eq!(first.client().run(&format!("REPLICAOF 127.0.0.1 {}", second.port)), Value::ok());
     await_value(first.port, "2");
-}
-
-#[test]
-fn the_status_reports_servers_that_differ_in_their_users_or_their_master_name() {
-    let _room = Room::take(2);
-    let ports = || format!("{USERS}admin-port {}\nsentinel-port {}\n", free_port(), free_port());
-    let first = start(&format!("{}user app on >pw\nsentinel-master-name orders\n", ports()), &[]);
-    let _second = start(&format!("{}replicaof 127.0.0.1 {}\n", ports(), first.port), &[]);
-    for text in ["differ in users", "differ in sentinel-master-name"] {
-        Admin::of([&first]).await_status(5, text);
-    }
-}
-
-#[test]
-fn the_status_reports_the_last_sentinel() {
-    let _room = Room::take(4);
-    let first = start(&format!("{USERS}admin-port {}\n", free_port()), &[]);
-    let _second = start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]);
-    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", first.port);
-    let (voter, admin) = (start(&lines, &["--sentinel"]), Admin::of([&first]));
-    await_reply(voter.port, &format!("SENTINEL CKQUORUM {NAME}"), "OK ");
-    admin.await_status(5, "has only one Sentinel");
-    let stop = format!("ok-to-stop {}", first.info("raft_hidden_voters"));
-    admin.says(&stop, 5, "NO");
-    let other = start(&lines, &["--sentinel"]);
-    admin.await_well();
-    assert_eq!(admin.run(&stop).0, 0);
-    drop((voter, other));
-    admin.await_status(6, "has no Sentinel left");
-}
-
-#[test]
-fn the_next_master_reports_lost_sentinels_too() {
-    let trio = Trio::start(&["--admin-port", FREE_PORT]);
-    let (leader, admin) = (trio.leader(), Admin::of(&trio.nodes));
-    let next = &trio.nodes[trio.others(leader)[0]];
-    let sentinel =
-        start(&format!("sentinel monitor {NAME} 127.0.0.1 {} 1\n", trio.nodes[leader].port), &["--sentinel"]);
-    wait_for("the Sentinel", || next.client().run("CLIENT LIST").text().contains("name=sentinel-").then_some(()));
-    drop(sentinel);
-    wait_for("the failover", || (next.client().run("REPLICAOF NO ONE") == Value::ok()).then_some(()));
-    admin.await_status(6, &format!("{} has no Sentinel left", next.port));
-}
-
-#[test]
-#[ignore = "slow"]
-fn the_status_reports_connections_that_could_not_be_opened_again() {
-    let _room = Room::take(4);
-    let first = start(&format!("{USERS}admin-port {}\n", free_port()), &[]);
-    let second = start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]);
-    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", first.port);
-    let sentinels = [(); 2].map(|()| start(&lines, &["--sentinel"]));
-    let admin = Admin::of([&first]);
-    // The replica restarts when it joins, and until then the master is a healthy single server.
-    sentinels.iter().for_each(|sentinel| await_reply(sentinel.port, &format!("SENTINEL CKQUORUM {NAME}"), "OK "));
-    admin.await_well();
-    let mut client = second.client();
-    assert_eq!(client.run("CONFIG SET requirepass new"), Value::ok());
-    admin.await_status(5, &format!("cannot reach the replica 127.0.0.1:{}", second.port));
-}
-
-#[test]
-fn the_status_reports_a_sentinel_that_would_restart_with_another_secret_or_not_at_all() {
-    let _room = Room::take(4);
-    let users = USERS.replace(">second-secret", ">first-secret >second-secret");
-    let first = start(&format!("{users}admin-port {}\n", free_port()), &[]);
-    let _second = start(&format!("{users}replicaof 127.0.0.1 {}\n", first.port), &[]);
-    let login = format!("sentinel auth-user {NAME} watcher\nsentinel auth-pass {NAME} first-secret\n");
-    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\n{login}", first.port);
-    let sentinels = [(); 2].map(|()| start(&lines, &["--sentinel"]));
-    let admin = Admin::of([&first]);
-    await_reply(sentinels[0].port, &format!("SENTINEL CKQUORUM {NAME}"), "OK ");
-    admin.await_well();
-    // The other Sentinel may have got the vote before this one has started its process with the old secret.
-    let voter = sentinels[0].directory().join(&format!("data/cairn-sentinel-{}/{NAME}", sentinels[0].port));
-    wait_for("the directory of its voter", || voter.exists().then_some(()));
-    assert_eq!(sentinels[0].client().run(&format!("SENTINEL SET {NAME} auth-pass second-secret")), Value::ok());
-    admin.await_status(5, "auth-pass has changed");
-    for sentinel in sentinels.iter().rev() {
-        let file = sentinel.directory().join(FILE);
-        std::fs::write(file, format!("{lines}no-such-directive 1\n")).expect("it is the test's");
-        admin.await_status(5, &format!("{}, which could not start again with its file", sentinel.port));
-    }
-    admin.says("status", 5, &format!("{}, which could not start again", sentinels[1].port));
-}
-
-#[test]
-fn the_status_reports_sentinels_that_cannot_reach_the_replica() {
-    let _room = Room::take(4);
-    let first = start(&format!("{USERS}admin-port {}\n", free_port()), &[]);
-    let closed = free_port();
-    let second = start(&format!("{USERS}replicaof 127.0.0.1 {}\nreplica-announce-port {closed}\n", first.port), &[]);
-    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", first.port);
-    let _sentinels = [(); 2].map(|()| start(&lines, &["--sentinel"]));
-    let admin = Admin::of([&first]);
-    admin.await_status(5, &format!("cannot reach the replica 127.0.0.1:{closed}"));
-    assert_eq!(second.client().run("CONFIG SET replica-announce-port 0"), Value::ok());
-    admin.await_well();
-}
-
-#[test]
-fn the_status_reports_a_sentinel_that_watches_another_server_under_the_same_name() {
-    let _room = Room::take(4);
-    let [master, other] = [(); 2].map(|()| start(&format!("admin-port {}\n", free_port()), &[]));
-    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\n", master.port);
-    let [first, second] = [(); 2].map(|()| start(&lines, &["--sentinel"]));
-    let (admin, peers) = (Admin::of([&master]), format!("SENTINEL SENTINELS {NAME}"));
-    wait_for("the other Sentinel", || (ask(first.port, &peers)?.elements().len() == 1).then_some(()));
-    let watch = |server: &Server| {
-        assert_eq!(second.client().run(&format!("SENTINEL REMOVE {NAME}")), Value::ok());
-        assert_eq!(second.client().run(&format!("SENTINEL MONITOR {NAME} 127.0.0.1 {} 1", server.port)), Value::ok());
-    };
-    watch(&other);
-    admin.await_status(5, &format!("is not watched by the Sentinel 127.0.0.1:{}", second.port));
-    watch(&master);
-    admin.await_status(0, "OK");
 }
 
 #[test]
@@ -540,22 +424,4 @@ fn a_sentinel_follows_rename_command() {
     let mut client = sentinel.client();
     assert!(["SHUTDOWN", "ROLE"].iter().all(|name| client.run(name).is_error("ERR unknown command")));
     assert_eq!(client.run("PART").elements()[0].text(), "sentinel");
-}
-
-#[test]
-fn the_status_reports_sentinels_with_an_emptied_file_or_the_former_secret() {
-    let _room = Room::take(4);
-    let first = start(&format!("{USERS}admin-port {}\n", free_port()), &[]);
-    let _second = start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]);
-    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", first.port);
-    let sentinels = [(); 2].map(|()| start(&lines, &["--sentinel"]));
-    let admin = Admin::of([&first]);
-    await_reply(sentinels[0].port, &format!("SENTINEL CKQUORUM {NAME}"), "OK ");
-    admin.await_well();
-    let file = sentinels[1].directory().join(FILE);
-    std::fs::write(file, "cluster-secret first-secret\n").expect("it is the test's");
-    admin.await_status(5, "would lose this master");
-    admin.says("set requirepass next --dry-run", 0, "auth-pass");
-    admin.does("set cluster-secret next");
-    admin.await_status(5, "Sentinel with the former secret");
 }

@@ -1,0 +1,164 @@
+//! Checks find the replicas whose data differs.
+
+use std::fs::{self};
+
+use rustix::process::Signal;
+
+use super::{alone, data, files_in, snapshot, trio};
+use crate::harness::nodes::{Nodes, address};
+use crate::harness::server::free_port;
+use crate::harness::{Value, wait_for};
+use crate::operations::admin_cli::{Admin, port_of};
+use crate::operations::metrics::page;
+
+const DIFFERS: &str = "MASTERDOWN This replica differs";
+
+#[test]
+fn a_follower_that_differs_is_named_fenced_and_replaced() {
+    let (mut trio, admin) = trio();
+    let leader = trio.leader();
+    let [odd, healthy] = trio.others(leader)[..] else { panic!("three nodes") };
+    let mut client = trio.nodes[leader].client();
+    for line in ["SET order paid", "HSET h a 1 b 2", "HEXPIRE h 999 FIELDS 1 a", "XADD s * f 1", "JSON.SET j $ [1]"] {
+        assert!(!client.run(line).is_error(""), "{line}");
+    }
+    admin.says("check", 0, "keys: 4; copies: 3");
+    let name = address(trio.nodes[odd].port);
+    admin.says(&format!("resync {name}"), 1, "No check has found");
+
+    assert_eq!(trio.nodes[odd].client().run("DEBUG SET-LOCAL order open"), Value::ok());
+    admin.says("check", 5, &format!("- {name} differs from its master in at least 1 key\n    order\n"));
+    admin.await_status(5, &format!("`cairn-admin resync {name}`"));
+    admin.says(&format!("ok-to-stop {}", address(trio.nodes[healthy].port)), 5, "NO");
+    admin.says(&format!("failover {name}"), 1, "differs from its master");
+    assert!(page(port_of(&trio.nodes[odd], "http-port"), "/readyz").1.contains("differs"));
+    assert_eq!([odd, healthy].map(|at| trio.nodes[at].info("replica_announced")), ["0", "1"], "for Sentinels");
+    assert!(trio.nodes[odd].client().run("BGREWRITEAOF").text().contains("started"));
+    snapshot(&trio.nodes[odd]);
+    trio.nodes[odd].kill();
+    let (_, _, warnings) =
+        Admin::offline().run(&format!("recover --dry-run --dir {}", data(&trio.nodes[odd]).display()));
+    assert!(warnings.contains("DIFFERS from its master"), "{warnings}");
+    trio.nodes[odd].restart();
+    wait_for("a refusal", || trio.nodes[odd].client().run("GET order").is_error(DIFFERS).then_some(()));
+
+    // Only the replica that differs has the whole log, so it must win the election and hand over.
+    trio.nodes[healthy].kill();
+    assert_eq!(client.run("SET late 1"), Value::ok());
+    trio.nodes[leader].kill();
+    trio.nodes[healthy].restart();
+    assert_eq!(trio.write_somewhere(&[odd, healthy], &[b"SET", b"last", b"1"]).0, healthy);
+    assert_eq!(trio.nodes[healthy].client().run("MGET order late").elements()[0].text(), "paid");
+    trio.nodes[leader].restart();
+    wait_for("a resync", || (admin.run(&format!("resync {name}")).0 == 0).then_some(()));
+    admin.await_well();
+    admin.says("check", 0, "all copies are equal");
+    assert_eq!(trio.nodes[odd].client().run("GET order").text(), "paid");
+    let kept = files_in(data(&trio.nodes[odd])).into_iter().find(|path| path.to_str().unwrap().contains("differs-"));
+    assert!(fs::read(kept.expect("the old copy")).unwrap().windows(4).any(|bytes| bytes == b"open"));
+}
+
+#[test]
+fn nobody_is_fenced_if_no_follower_agrees_with_the_leader() {
+    let (mut trio, admin) = trio();
+    let leader = trio.leader();
+    assert_eq!(trio.nodes[leader].client().run("SET order paid"), Value::ok());
+    assert_eq!(trio.nodes[leader].client().run("DEBUG SET-LOCAL order open"), Value::ok());
+    admin.says("check", 5, "order");
+    admin.await_status(5, "If the master is right");
+    let ok_to_stop = format!("ok-to-stop {}", address(trio.nodes[leader].port));
+    wait_for("a refusal", || admin.run(&ok_to_stop).1.contains("all other copies").then_some(()));
+    let followers = trio.others(leader);
+    assert_eq!(trio.nodes[followers[0]].client().run("GET order").text(), "paid");
+
+    assert_eq!(trio.nodes[leader].client().run("FAILOVER"), Value::ok());
+    admin.await_status(5, &format!("{} has a copy of", address(trio.nodes[leader].port)));
+    let healthy = followers.into_iter().find(|node| *node != trio.leader()).expect("two followers");
+    trio.nodes[healthy].kill();
+    admin.says("check", 5, "was not compared: it does not answer");
+}
+
+#[test]
+fn a_master_that_differed_from_all_does_not_lead_again_after_a_restart() {
+    let mut nodes = Nodes::create_with(3, 0, &["admin-port FREE-PORT", "enable-debug-command yes"]);
+    let admin = Admin::of(&nodes.list);
+    admin.await_well();
+    let odd = nodes.master_of(0, "order");
+    let other = (odd + 1) % 3;
+    for line in ["SET order paid", "DEBUG SET-LOCAL order open", "BGREWRITEAOF"] {
+        assert!(!nodes.client(odd).run(line).is_error(""), "{line}");
+    }
+    // The files of other groups may be there earlier.
+    wait_for("the snapshot", || (nodes.list[odd].info("aof_rewrite_in_progress") == "0").then_some(()));
+    snapshot(&nodes.list[odd]);
+    admin.says("check", 5, "order");
+    let suspect = address(nodes.list[odd].port);
+    admin.says(&format!("failover {suspect}"), 1, "stop it, so that a hidden replica takes over");
+    admin.says(&format!("join {} --replica-of {suspect}", address(free_port())), 1, "No data is copied");
+    nodes.list[odd].kill();
+    let read = |nodes: &Nodes| (0..3).find_map(|at| nodes.ask(at, "GET order").filter(|reply| !reply.is_error("")));
+    assert_eq!(wait_for("a new master", || read(&nodes)).text(), "paid");
+    nodes.list[odd].restart();
+    admin.await_status(5, "differs from its master, and serves nothing");
+    let master = nodes.master_of(other, "order");
+    assert_ne!(master, odd);
+    admin.says("check", 5, "order");
+    assert_eq!(nodes.client(master).run("GET order").text(), "paid");
+}
+
+#[test]
+fn a_new_replica_gets_no_data_from_a_master_that_differs_from_all() {
+    let mut nodes = Nodes::create_with(3, 0, &["admin-port FREE-PORT", "enable-debug-command yes"]);
+    let admin = Admin::of(&nodes.list);
+    nodes.add();
+    nodes.await_answers();
+    admin.does(&format!("join {}", address(nodes.list[3].port)));
+    admin.await_well();
+    let shards = admin.run("shards").1;
+    let lacks_copy = |key: &&str| {
+        let master = address(nodes.list[nodes.master_of(0, key)].port);
+        let row = shards.lines().find(|row| row.split_whitespace().nth(1) == Some(&master)).expect("it leads");
+        !row.contains(&address(nodes.list[3].port))
+    };
+    let key = ["a", "b", "c"].into_iter().find(lacks_copy).expect("a shard without the new node");
+    let odd = nodes.master_of(0, key);
+    for line in [format!("SET {key} paid"), format!("DEBUG SET-LOCAL {key} open")] {
+        assert_eq!(nodes.client(odd).run(&line), Value::ok());
+    }
+    admin.says("check", 5, "differs");
+    assert_eq!(nodes.client(3).run(&format!("CLUSTER REPLICATE {}", nodes.id(odd))), Value::ok());
+    // Each check takes longer than adding a replica would.
+    (0..5).for_each(|_| admin.says("check", 5, "differs"));
+    assert_eq!(nodes.list[3].info("master_link_status"), "down");
+    nodes.list[odd].process().signal(Signal::TERM);
+    nodes.list[odd].process().end();
+    wait_for("the copy from the next master", || (nodes.client(3).run("DBSIZE") == Value::Integer(1)).then_some(()));
+}
+
+#[test]
+fn a_cluster_compares_its_hidden_replicas_by_itself() {
+    let directives = ["admin-port FREE-PORT", "enable-debug-command yes", "replica-check-seconds 1"];
+    let nodes = Nodes::create_with(3, 0, &directives);
+    let admin = Admin::of(&nodes.list);
+    admin.await_well();
+    let odd = (nodes.master_of(0, "order") + 1) % 3;
+    assert_eq!(nodes.client(odd).run("DEBUG SET-LOCAL order open"), Value::ok());
+    admin.await_status(5, "differs from its master, and serves nothing");
+    wait_for("a resync", || (admin.run(&format!("resync {}", address(nodes.list[odd].port))).0 == 0).then_some(()));
+    admin.await_well();
+    admin.says("check", 0, "all copies are equal");
+}
+
+#[test]
+fn a_lone_server_checks_its_own_replay() {
+    let (mut server, admin) = alone("");
+    admin.says("status", 0, "has no replicas");
+    assert_eq!(server.client().run("SET order paid"), Value::ok());
+    assert_eq!(server.client().run("DEBUG SET-LOCAL order open"), Value::ok());
+    admin.says("check", 0, "copies: 1");
+    server.kill();
+    server.restart();
+    admin.await_status(5, "differs from the last check");
+    admin.says("check", 0, "copies: 1");
+    admin.await_well();
+}

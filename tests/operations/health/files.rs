@@ -1,0 +1,207 @@
+//! A node notices damaged, deleted and moved files before it needs them.
+
+use std::fs::{self};
+use std::path::PathBuf;
+
+use rustix::process::Signal;
+
+use super::{alone, data, files_in, flip_bit, snapshot, trio};
+use crate::harness::nodes::address;
+use crate::harness::{Directory, Server, Value, wait_for};
+use crate::operations::admin_cli::port_of;
+use crate::operations::limits::headroom::cap_tightly;
+use crate::operations::metrics::metric;
+
+/// The start of a value whose log entry a test damages.
+const MARK: &[u8] = b"the damaged entry";
+
+fn damage_marked_entry(server: &Server) {
+    let in_journal = |path: PathBuf| {
+        let at = fs::read(&path).ok()?.windows(MARK.len()).position(|bytes| bytes == MARK)?;
+        Some((path, at as u64))
+    };
+    let (segment, at) = files_in(data(server).join("journal")).into_iter().find_map(in_journal).expect("the entry");
+    flip_bit(&segment, at);
+}
+
+#[test]
+fn damaged_and_deleted_files_are_written_anew() {
+    let (mut server, admin) = alone("");
+    let mut client = server.client();
+    let value: Vec<u8> = (0..100_000_u32).map(|at| (at.wrapping_mul(at) >> 8) as u8).collect();
+    assert_eq!(client.call(&[b"SET", b"early", &value]), Value::ok());
+    assert!(client.run("BGREWRITEAOF").text().contains("started"));
+    let is_sound = || (admin.run("check").0 == 0).then_some(());
+    // The first byte is in the head, and the other one in the data.
+    for at in [0, 1000] {
+        flip_bit(&snapshot(&server), at);
+        admin.says("check", 5, "do not stop it");
+        wait_for("a new snapshot", is_sound);
+    }
+    fs::remove_file(snapshot(&server)).unwrap();
+    snapshot(&server);
+
+    let marked = [MARK, &value].concat();
+    assert_eq!(client.call(&[b"SET", b"late", &marked]), Value::ok());
+    damage_marked_entry(&server);
+    admin.says("check", 5, "could not read a file");
+    wait_for("a purged log", is_sound);
+    admin.await_well();
+    server.process().signal(Signal::TERM);
+    server.process().end();
+    server.restart();
+    assert_eq!(server.client().run("STRLEN late"), Value::Integer(marked.len() as i64));
+}
+
+#[test]
+fn truncated_files_are_noticed_without_a_check() {
+    let (mut server, admin) = alone("");
+    let (mut client, dir, mut count) = (server.client(), data(&server), 0);
+    let mut push = || {
+        count += 1;
+        assert_eq!(client.call(&[b"RPUSH", b"list", &[1; 4000]]), Value::Integer(count));
+    };
+    wait_for("a journal that keeps large entries", || {
+        push();
+        dir.join("journal/2").exists().then_some(())
+    });
+    push();
+    fs::remove_file(dir.join("journal/2")).unwrap();
+    ["journal/0", "journal/1", "marks"].iter().for_each(|name| fs::write(dir.join(name), "").unwrap());
+    push();
+    fs::write(snapshot(&server), "").unwrap();
+    wait_for("another snapshot", || (fs::metadata(snapshot(&server)).ok()?.len() > 0).then_some(()));
+    admin.await_well();
+    push();
+    server.kill();
+    server.restart();
+    assert_eq!(server.client().run("LLEN list"), Value::Integer(count));
+    fs::write(dir.join("raft/db"), "").unwrap();
+    admin.await_status(6, "could not start again");
+}
+
+#[test]
+fn an_older_copy_over_the_open_files_is_noticed_without_a_check() {
+    let (server, admin) = alone("");
+    let paths = ["raft/conf", "raft/db", "marks", "journal/0", "journal/1"].map(|name| data(&server).join(name));
+    let older = paths.each_ref().map(|path| fs::read(path).unwrap());
+    assert_eq!(server.client().run("SET order paid"), Value::ok());
+    admin.says("check", 0, "keys: 1");
+    paths.iter().zip(older).for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
+    admin.await_status(6, "could not start again");
+    wait_for("a refusal", || server.client().run("SET other 1").is_error("MISCONF The files").then_some(()));
+}
+
+#[test]
+fn files_that_only_a_start_reads_are_renewed() {
+    let (mut server, admin) = alone("");
+    assert_eq!(server.client().run("SET early 1"), Value::ok());
+    for (name, at) in [("node", 20), ("raft/conf", 3), ("journal/0", 40), ("marks", 30), ("marks", (128 << 10) + 30)] {
+        flip_bit(&data(&server).join(name), at);
+    }
+    admin.says("check", 0, "copies: 1");
+    wait_for("two repairs", || (server.process().output().matches("written anew from").count() == 2).then_some(()));
+    // sled syncs the damaged record two seconds after it was written.
+    wait_for("a checkpoint", || (server.info("uptime_in_seconds").parse::<u64>().unwrap() > 5).then_some(()));
+    assert_eq!(server.client().run("SET late 1"), Value::ok());
+    admin.says("check", 0, "keys: 2");
+    server.kill();
+    server.restart();
+    assert_eq!(server.client().run("EXISTS early late"), Value::Integer(2));
+}
+
+#[test]
+fn a_server_that_could_not_open_sled_again_refuses_writes() {
+    let (server, admin) = alone("");
+    assert_eq!(server.client().call(&[b"SET", b"key", MARK]), Value::ok());
+    admin.says("check", 0, "keys: 1");
+    let path = data(&server).join("raft/db");
+    let bytes = fs::read(&path).unwrap();
+    let places = bytes.windows(MARK.len()).enumerate().filter(|(_, bytes)| *bytes == MARK);
+    places.for_each(|(at, _)| flip_bit(&path, at as u64));
+    // This damage, which the node repairs, must not hide the other.
+    fs::write(data(&server).join("raft/conf"), "damaged").unwrap();
+    admin.says("check", 5, "raft/db is damaged");
+    admin.await_status(6, "could not start again");
+    wait_for("a refusal", || server.client().run("SET other 1").is_error("MISCONF The files").then_some(()));
+    let backups = Directory::new();
+    admin.does(&format!("backup {}", backups.join("saved").display()));
+}
+
+#[test]
+fn a_follower_gets_a_snapshot_in_place_of_a_damaged_entry() {
+    let (mut trio, admin) = trio();
+    let leader = trio.leader();
+    let away = trio.others(leader)[0];
+    let mut client = trio.nodes[leader].client();
+    wait_for("a journal that keeps large entries", || {
+        assert_eq!(client.call(&[b"SET", b"filler", &[1; 2000]]), Value::ok());
+        data(&trio.nodes[leader]).join("journal/2").exists().then_some(())
+    });
+    trio.nodes[away].kill();
+    assert_eq!(client.call(&[b"SET", b"marked", &[MARK, &[0; 2000]].concat()]), Value::ok());
+    // The leader keeps the newest 16 MiB of its log in memory.
+    for _ in 0..20 {
+        assert_eq!(client.call(&[b"SET", b"filler", &vec![1; 1 << 20]]), Value::ok());
+    }
+    damage_marked_entry(&trio.nodes[leader]);
+    // Until its next attempt, the leader may hold a message with the intact entry.
+    wait_for("the damage", || trio.nodes[leader].process().output().contains("is damaged").then_some(()));
+    trio.nodes[away].restart();
+    wait_for("a snapshot", || {
+        trio.nodes[away].process().output().contains("loading the leader's snapshot").then_some(())
+    });
+    admin.await_well();
+    admin.says("check", 0, "keys: 2; copies: 3");
+}
+
+#[test]
+fn a_master_whose_directory_has_moved_hands_over() {
+    let (trio, admin) = trio();
+    let leader = trio.leader();
+    let (place, aside) = (data(&trio.nodes[leader]), trio.nodes[leader].directory().join("aside"));
+    fs::rename(&place, &aside).unwrap();
+    admin.await_status(5, "was moved, replaced or deleted");
+    assert_ne!(trio.leader(), leader);
+    assert_eq!(metric(port_of(&trio.nodes[leader], "http-port"), "cairn_disk_failing"), Some(1.0));
+    admin.says(&format!("ok-to-stop {}", address(trio.nodes[trio.leader()].port)), 5, "NO");
+    fs::rename(&aside, &place).unwrap();
+    admin.await_well();
+}
+
+#[test]
+fn a_lone_server_without_its_directory_refuses_writes() {
+    let (server, admin) = alone("");
+    assert_eq!(server.client().run("SET key 1"), Value::ok());
+    fs::remove_dir_all(data(&server)).unwrap();
+    admin.await_status(6, "was moved, replaced or deleted");
+    wait_for("a refusal", || server.client().run("SET key 1").is_error("MISCONF The files").then_some(()));
+    assert_eq!(server.client().run("GET key").text(), "1");
+    assert_ne!(admin.run("check").0, 0);
+}
+
+#[test]
+fn a_check_right_after_a_deletion_reports_it_and_ends_no_node() {
+    for name in ["journal", "marks"] {
+        let (mut server, admin) = alone("");
+        assert_eq!(server.client().run("SET key 1"), Value::ok());
+        let path = data(&server).join(name);
+        let doomed = if path.is_dir() { files_in(path) } else { vec![path] };
+        doomed.iter().for_each(|file| fs::remove_file(file).expect("it exists"));
+        admin.says("check", 5, "was moved, replaced or deleted");
+        admin.await_status(6, "was moved, replaced or deleted");
+        assert!(server.process().ended().is_none());
+    }
+}
+
+#[test]
+fn a_check_says_which_file_it_has_not_verified() {
+    let (mut server, admin) = alone("");
+    admin.says("check", 0, "equal and readable");
+    cap_tightly(&mut server);
+    // INFO makes the node measure its memory.
+    server.client().run("INFO memory");
+    admin.says("check", 0, "not all files were verified");
+    assert_eq!(admin.json("check")["omissions"].as_array().map(Vec::len), Some(1));
+    admin.await_status(0, "has not verified that raft/db opens, because the node has too little free memory");
+}
