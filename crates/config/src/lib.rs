@@ -250,6 +250,7 @@ impl Config {
         let settings = Settings { users: Users::clone(&self.users()), ..Settings::clone(&self.current()) };
         rewrite::rewrite_file(file, &settings).map_err(|error| ConfigError::NotRewritten(error.to_string()))?;
         self.record_rewritten_settings(&settings);
+        self.override_shared_values(&settings);
         self.record_file_requirepass(&settings.requirepass);
         if settings.aclfile.is_empty() {
             self.record_file_users(&Users::new(settings.users.defined().map(|user| acl::User::clone(user))));

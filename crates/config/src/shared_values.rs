@@ -5,19 +5,22 @@
 //!
 //! ```text
 //! # Cairn shared settings 1
-//! CLUSTER-ID VERSION NAME "VALUE"      one line for each directive, with decimal numbers
+//! CLUSTER-ID VERSION NAME "VALUE" [overridden]      one line for each directive, with decimal numbers
 //! ```
+//! A value is *overridden* once CONFIG REWRITE has saved another one for this node. The node then neither applies it nor
+//! passes it on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 
 use crate::directives::shared::of_all_nodes;
-use crate::{Config, Plan, records, words};
+use crate::{Config, Plan, Settings, records, words};
 
 const FILE: &str = "shared-settings";
 const HEAD: &[u8] = b"# Cairn shared settings 1\n";
+const OVERRIDDEN: &[u8] = b"overridden";
 
 /// The value of a shared directive.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +50,8 @@ struct State {
     /// The cluster in which the values were set. A node does not take them along to another one.
     cluster: Option<u128>,
     values: BTreeMap<String, SharedValue>,
+    /// The names of the overridden values.
+    overridden: BTreeSet<String>,
     /// The edits of this start. Each becomes a shared value if it meets an older one.
     edits: Vec<SharedValue>,
     /// The text of the file; `None` if the process keeps none.
@@ -66,6 +71,9 @@ impl State {
             if of_all_nodes().any(|param| param.name == name) {
                 text.extend(format!("{} {version} {name} ", cluster?).bytes());
                 text.extend(words::quote(value.as_bytes()));
+                if self.overridden.contains(name) {
+                    text.extend([b" ", OVERRIDDEN].concat());
+                }
                 text.push(b'\n');
             }
         }
@@ -73,11 +81,18 @@ impl State {
     }
 }
 
-fn parse(text: &[u8]) -> Option<Vec<(u128, SharedValue)>> {
+/// Returns each value with its cluster, and whether it is overridden.
+fn parse(text: &[u8]) -> Option<Vec<(u128, SharedValue, bool)>> {
     let parse_line = |line: &[u8]| {
-        let words = <[_; 4]>::try_from(words::split(line.strip_suffix(b"\n")?)?).ok()?;
+        let mut words = words::split(line.strip_suffix(b"\n")?)?;
+        let is_overridden = words.len() == 5 && words.pop()? == OVERRIDDEN;
+        let words = <[_; 4]>::try_from(words).ok()?;
         let [cluster, version, name, value] = words.map(|word| String::from_utf8(word).ok());
-        Some((cluster?.parse().ok()?, SharedValue { name: name?, value: value?, version: version?.parse().ok()? }))
+        Some((
+            cluster?.parse().ok()?,
+            SharedValue { name: name?, value: value?, version: version?.parse().ok()? },
+            is_overridden,
+        ))
     };
     text.strip_prefix(HEAD)?.split_inclusive(|byte| *byte == b'\n').map(parse_line).collect()
 }
@@ -85,7 +100,8 @@ fn parse(text: &[u8]) -> Option<Vec<(u128, SharedValue)>> {
 impl Config {
     /// The values that were set in this cluster.
     pub fn shared_values(&self, cluster: u128) -> Vec<SharedValue> {
-        self.shared.values.state.lock().of(Some(cluster)).cloned().collect()
+        let state = self.shared.values.state.lock();
+        state.of(Some(cluster)).filter(|shared| !state.overridden.contains(&shared.name)).cloned().collect()
     }
 
     /// Takes over the values that are newer than the known ones, and applies those of the node. Returns the new values.
@@ -107,6 +123,7 @@ impl Config {
                     if edit.is_some() { "by an edit of this node's configuration" } else { "on the proxy port" };
                 tracing::info!(directive = shared.name, value = shared.value, "set for all nodes {origin}");
                 state.values.insert(shared.name.clone(), shared.clone());
+                state.overridden.remove(&shared.name);
                 self.commit(&plan);
                 adopted.push(shared.clone());
             }
@@ -125,11 +142,27 @@ impl Config {
     pub fn replace_shared_values(&self, plan: &Plan) {
         let mut state = self.shared.values.state.lock();
         for (name, value) in plan.values() {
+            state.overridden.remove(*name);
             if let Some(shared) = state.values.get_mut(*name).filter(|shared| shared.value != *value) {
                 shared.value.clone_from(value);
                 shared.version = shared.version.saturating_add(1);
             }
         }
+    }
+
+    /// Keeps the next start from replacing the values that CONFIG REWRITE has written.
+    pub(crate) fn override_shared_values(&self, written: &Settings) {
+        let mut state = self.shared.values.state.lock();
+        let current = self.current();
+        for param in of_all_nodes().filter(|param| param.value(written) == param.value(&current)) {
+            if state.values.get(param.name).is_some_and(|shared| shared.value != param.text(written)) {
+                state.overridden.insert(param.name.to_owned());
+            }
+        }
+        // A single server saves no values.
+        let cluster = state.cluster.filter(|_| state.saved.as_deref() != Some(HEAD));
+        drop(state);
+        cluster.into_iter().for_each(|cluster| self.save_shared_values(Some(cluster)));
     }
 
     /// Whether [`Self::save_shared_values`] has anything to do. This does no I/O.
@@ -156,12 +189,18 @@ impl Config {
             tracing::warn!("{} cannot be read: the node gets these settings from other nodes", path.display());
             Vec::new()
         });
-        let after_saved = saved.iter().map(|(_, shared)| shared.version.saturating_add(1));
+        let after_saved = saved.iter().map(|(_, shared, _)| shared.version.saturating_add(1));
         let version = after_saved.fold(edited_ms << SharedValue::NODE_BITS, u64::max);
         let edits = edits.into_iter().map(|(name, value)| SharedValue { name: name.to_owned(), value, version });
         *self.shared.values.state.lock() = State { edits: edits.collect(), saved: Some(text), ..State::default() };
-        let cluster = saved.first().map(|(cluster, _)| *cluster);
-        for (cluster, shared) in saved {
+        let cluster = saved.first().map(|(cluster, ..)| *cluster);
+        for (cluster, shared, is_overridden) in saved {
+            if is_overridden {
+                let mut state = self.shared.values.state.lock();
+                state.cluster = Some(cluster);
+                state.overridden.insert(shared.name.clone());
+                state.values.insert(shared.name.clone(), shared.clone());
+            }
             self.adopt_shared_values(cluster, &[shared]);
         }
         self.save_shared_values(cluster);

@@ -102,3 +102,17 @@ fn a_value_outlasts_all_members_until_an_edit_replaces_it() {
         wait_for("the edit", || nodes.list.iter().all(|node| value(node, name) == "900").then_some(()));
     }
 }
+
+#[test]
+fn a_node_keeps_its_own_rewritten_value_until_the_next_shared_one() {
+    let mut nodes = cluster();
+    check(&mut proxied(&nodes.list[0]), &["CONFIG SET timeout 700 => OK"]);
+    check(&mut nodes.client(2), &["CONFIG SET timeout 800 => OK", "CONFIG REWRITE => OK"]);
+    for (own, shared) in [("800", "700"), ("900", "900")] {
+        nodes.list[2].kill();
+        nodes.list[2].restart();
+        nodes.await_whole();
+        assert_eq!([2, 0].map(|at| value(&nodes.list[at], "timeout")), [own, shared]);
+        check(&mut proxied(&nodes.list[0]), &["CONFIG SET timeout 900 => OK"]);
+    }
+}
