@@ -126,17 +126,12 @@ impl fmt::Debug for Arguments<'_> {
 /// [`MalformedCommand`] if the entry is damaged or was written by something else.
 pub fn parse_stored<'a>(bytes: &'a [u8], ranges: &'a mut ArgumentRanges) -> Result<Arguments<'a>, MalformedCommand> {
     ranges.clear();
-    let line = |at: usize, kind: u8| {
-        let (&first, rest) = bytes.get(at..).and_then(<[u8]>::split_first).ok_or(MalformedCommand)?;
-        let (length, used) = short_length(rest).filter(|_| first == kind).ok_or(MalformedCommand)?;
-        Ok((length, at + 1 + used))
-    };
-    let (count, mut at) = line(0, b'*')?;
+    let (count, mut at) = length_line(bytes, 0, b'*')?;
     if count == 0 {
         return Err(MalformedCommand);
     }
     for _ in 0..count {
-        let (length, start) = line(at, b'$')?;
+        let (length, start) = length_line(bytes, at, b'$')?;
         let end = start + length;
         if bytes.get(end..end + 2) != Some(b"\r\n") {
             return Err(MalformedCommand);
@@ -145,6 +140,14 @@ pub fn parse_stored<'a>(bytes: &'a [u8], ranges: &'a mut ArgumentRanges) -> Resu
         at = end + 2;
     }
     Ok(ranges.view(&bytes[..at]))
+}
+
+/// Reads the line of this kind at `at`. Returns its length, and where the next line begins.
+#[inline(always)]
+fn length_line(bytes: &[u8], at: usize, kind: u8) -> Result<(usize, usize), MalformedCommand> {
+    let (&first, rest) = bytes.get(at..).and_then(<[u8]>::split_first).ok_or(MalformedCommand)?;
+    let (length, used) = short_length(rest).filter(|_| first == kind).ok_or(MalformedCommand)?;
+    Ok((length, at + 1 + used))
 }
 
 /// Appends a command to `out` as an array of bulk strings. `arguments` holds at least the name.

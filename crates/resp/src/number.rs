@@ -84,8 +84,18 @@ pub(crate) fn push_line(out: &mut Vec<u8>, kind: u8, negative: bool, magnitude: 
 
 /// The fast path for parsing a length and its CRLF at the beginning of `bytes`. Returns the length, and the position
 /// after the line. Returns `None` if the line is incomplete, negative, longer than ten digits, or invalid.
-#[inline]
+#[inline(always)]
 pub(crate) fn short_length(bytes: &[u8]) -> Option<(usize, usize)> {
+    let value = |digit: u8| usize::from(digit & 15);
+    match *bytes {
+        [ones @ b'0'..=b'9', b'\r', b'\n', ..] => Some((value(ones), 3)),
+        [tens @ b'1'..=b'9', ones @ b'0'..=b'9', b'\r', b'\n', ..] => Some((10 * value(tens) + value(ones), 4)),
+        _ => longer_length(bytes),
+    }
+}
+
+#[inline(never)]
+fn longer_length(bytes: &[u8]) -> Option<(usize, usize)> {
     let mut value = 0;
     for (count, &byte) in bytes.iter().take(11).enumerate() {
         let digit = byte.wrapping_sub(b'0');

@@ -6,6 +6,7 @@
 //! Invariant: a [`Slot`] is always below [`SLOT_COUNT`], so it is safe to use as an index.
 #![warn(clippy::cast_possible_truncation)]
 
+mod checksum;
 mod range;
 mod set;
 
@@ -35,7 +36,7 @@ impl Slot {
 
     /// Computes the slot of a key from its [`hash_tag`].
     pub fn of_key(key: &[u8]) -> Self {
-        Self(crc16::State::<crc16::XMODEM>::calculate(hash_tag(key)) % SLOT_COUNT)
+        Self(checksum::of_hash_tag(key) % SLOT_COUNT)
     }
 
     /// The slot's number, below [`SLOT_COUNT`].
