@@ -14,6 +14,10 @@ pub trait Socket: Send + 'static {
     fn is_encrypted(&self) -> bool {
         false
     }
+    /// Whether the client is the admin API, which must work while the disk hangs.
+    fn is_admin(&self) -> bool {
+        false
+    }
 }
 
 /// The byte stream of an open connection.

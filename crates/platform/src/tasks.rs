@@ -7,14 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Poll;
 
+use raft::inline;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::threads::{NodeThread, ThreadMain, Threads};
-
-/// The name of the thread that runs Raft on a machine.
-pub const RAFT_THREAD: &str = "raft";
 
 /// Starts a task on the current thread.
 pub fn spawn(task: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
@@ -113,6 +111,7 @@ impl Workers {
 #[derive(Clone, Copy, Debug)]
 pub struct OsThreads {
     io_threads: usize,
+    packed_connections_max: usize,
     on_start: fn(NodeThread),
 }
 
@@ -120,7 +119,13 @@ impl OsThreads {
     /// `io_threads` threads for connections, at least one. Each new thread first calls `on_start`.
     pub fn new(io_threads: usize, on_start: fn(NodeThread)) -> Self {
         assert!(io_threads > 0, "connections need a thread");
-        Self { io_threads, on_start }
+        Self { io_threads, packed_connections_max: 0, on_start }
+    }
+
+    /// Sets [`Threads::packed_connections_max`].
+    #[must_use]
+    pub const fn packing(self, packed_connections_max: usize) -> Self {
+        Self { packed_connections_max, ..self }
     }
 }
 
@@ -129,11 +134,15 @@ impl Threads for OsThreads {
         self.io_threads
     }
 
+    fn packed_connections_max(&self) -> usize {
+        self.packed_connections_max
+    }
+
     #[expect(clippy::disallowed_methods, reason = "where a machine's threads are born")]
     fn start(&self, thread: NodeThread, main: ThreadMain) -> io::Result<()> {
         let name = match thread {
             NodeThread::Io(number) => format!("io-{number}"),
-            NodeThread::Raft => RAFT_THREAD.to_owned(),
+            NodeThread::Raft => "raft".to_owned(),
             NodeThread::Apply(number) => format!("apply-{number}"),
             NodeThread::Reclaim => "reclaim".to_owned(),
             NodeThread::Script(number) => format!("script-{number}"),
@@ -148,11 +157,18 @@ impl Threads for OsThreads {
         let (made, is_made) = std::sync::mpsc::sync_channel(1);
         std::thread::Builder::new().name(name).spawn(move || {
             on_start(thread);
-            let runtime = match Builder::new_current_thread().enable_all().build_local(LocalOptions::default()) {
+            let mut builder = Builder::new_current_thread();
+            if thread == NodeThread::Raft {
+                builder.on_thread_park(inline::before_sleep).on_thread_unpark(inline::after_sleep);
+            }
+            let runtime = match builder.enable_all().build_local(LocalOptions::default()) {
                 Ok(runtime) => runtime,
                 Err(why) => return drop(made.send(Err(why))),
             };
             drop(made.send(Ok(())));
+            if thread == NodeThread::Raft {
+                inline::become_raft_thread(runtime.handle().clone());
+            }
             runtime.block_on(async move { main().await });
         })?;
         is_made.recv().expect("the thread says how it went before it ends")

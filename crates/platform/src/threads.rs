@@ -35,6 +35,10 @@ pub type ThreadMain = Box<dyn FnOnce() -> Pin<Box<dyn Future<Output = ()>>> + Se
 pub trait Threads: Send + Sync + 'static {
     /// How many I/O threads there are.
     fn io_threads(&self) -> usize;
+    /// Up to this many connections all go to the first I/O thread.
+    fn packed_connections_max(&self) -> usize {
+        0
+    }
     /// Starts a thread with its work. Called once for each thread.
     fn start(&self, thread: NodeThread, main: ThreadMain) -> io::Result<()>;
 }

@@ -7,3 +7,4 @@ pub(crate) mod runtime;
 pub(crate) mod snapshot;
 pub(crate) mod state;
 pub(crate) mod types;
+mod watch;

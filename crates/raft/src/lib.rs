@@ -23,6 +23,7 @@ pub mod conformance;
 mod erased;
 mod group;
 mod ids;
+pub mod inline;
 mod lease;
 mod log_store;
 mod member;

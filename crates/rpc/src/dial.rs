@@ -34,6 +34,7 @@ use crate::handshake::{self, HandshakeError, PeerIdentity, Proof};
 use crate::link::Link;
 use crate::links::Context;
 use crate::source::connect_from;
+use crate::tasks::ConnectionTasks;
 
 /// After this time without traffic HTTP/2 sends a ping. If no answer comes in the same time, the connection is closed.
 pub(crate) const KEEPALIVE: Duration = Duration::from_secs(1);
@@ -184,6 +185,7 @@ async fn connect(link: &Arc<Link>, context: &Context) -> Result<OpenStream, Fail
         .http2_keep_alive_interval(KEEPALIVE)
         .keep_alive_timeout(KEEPALIVE)
         .keep_alive_while_idle(true)
+        .executor(ConnectionTasks)
         .connect_with_connector(AuthenticatedConnector(Some(wire)))
         .await
         .map_err(Failure::passing)?;

@@ -138,6 +138,10 @@ where
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
+        if this.class != Class::Log {
+            // Other requests than appends may start tasks that cannot leave their thread.
+            std::task::ready!(raft::inline::poll_on_raft_thread(context));
+        }
         while let Poll::Ready(stage) = this.stages.poll_next_unpin(context) {
             match stage {
                 Some(Stage::Open) => {}

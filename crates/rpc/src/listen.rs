@@ -1,4 +1,4 @@
-//! The listening side: accepts connections, authenticates them, and then passes them to tonic for HTTP/2.
+//! The listening side: accepts connections, authenticates them, and then serves gRPC on them.
 //!
 //! ```text
 //! accept ──> TLS, if the dialer begins with it ──> handshake ──> tonic ──> Exchange
@@ -20,16 +20,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{AbortHandle, BoxFuture, abortable};
-use futures_util::stream::{FuturesUnordered, poll_fn, unfold};
+use futures_util::stream::{FuturesUnordered, unfold};
 use futures_util::{Stream, StreamExt};
+use hyper::rt::Executor as _;
+use hyper::server::conn::http2;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
 use raft::{Class, NodeId, PeerService};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 use tonic::codegen::BoxStream;
-use tonic::transport::Server;
-use tonic::transport::server::Connected;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::access::{Access, Wire};
@@ -41,13 +43,12 @@ use crate::generated::Message;
 use crate::generated::peer_server::{Peer, PeerServer};
 use crate::handshake::{self, HandshakeError, PeerIdentity};
 use crate::links::{Context, PeerLinks};
+use crate::tasks::ConnectionTasks;
 
 /// How long to wait after `accept` failed, usually because there are no more file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The first byte of a connection that begins with TLS. A plaintext handshake begins with 0.
 const TLS_HANDSHAKE: u8 = 22;
-/// How many authenticated connections may be queued until tonic accepts them.
-const ADMITTED_MAX: usize = 16;
 
 /// [`PeerService::serve`] as a trait object.
 type DynService = Arc<dyn Fn(NodeId, Class, Bytes) -> BoxFuture<'static, Bytes> + Send + Sync>;
@@ -90,46 +91,32 @@ impl PeerLinks {
     }
 
     async fn listen(&self, listener: TcpListener, service: DynService, stop: BoxFuture<'_, ()>) -> io::Result<()> {
-        let (stopping, stopped) = watch::channel(Stage::Open);
-        let (admit, mut admitted) = mpsc::channel::<AuthenticatedConnection>(ADMITTED_MAX);
-        let incoming = poll_fn(move |context| admitted.poll_recv(context).map(|next| next.map(Ok::<_, io::Error>)));
-        let service = GrpcService { service, context: Arc::clone(self.context()), stopped: stopped.clone() };
-        let serving = Server::builder()
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_frame_size(HTTP2_FRAME_BYTES_MAX)
-            .max_concurrent_streams(1)
-            // Longer than the interval of the slowest poll, so that a link with polls needs no ping from this side.
-            .http2_keepalive_interval(Some(3 * KEEPALIVE))
-            .http2_keepalive_timeout(Some(KEEPALIVE))
-            .serve_with_incoming_shutdown(
-                PeerServer::new(service)
-                    .max_decoding_message_size(GRPC_BYTES_MAX)
-                    .max_encoding_message_size(GRPC_BYTES_MAX),
-                incoming,
-                async {
-                    let _ = stages(stopped).next().await;
-                },
-            );
-        let mut serving = std::pin::pin!(serving);
+        let stage = watch::Sender::new(Stage::Open);
+        let admit = |connection: AuthenticatedConnection| {
+            let context = Arc::clone(self.context());
+            let service = GrpcService {
+                service: Arc::clone(&service),
+                context,
+                from: connection.node,
+                stopped: stage.subscribe(),
+            };
+            ConnectionTasks.execute(serve_connection(connection, service));
+        };
         tokio::select! {
-            () = self.accept(listener, admit) => unreachable!("accepting does not end"),
-            served = &mut serving => return served.map_err(io::Error::other),
+            () = self.accept(listener, &admit) => unreachable!("accepting does not end"),
             () = stop => {}
         }
-        // The listening socket is closed by now. The send cannot fail, because `service` holds a receiver.
-        let _ = stopping.send(Stage::Stopping);
-        let grace = self.context().config.limits.stop_grace;
-        if let Ok(served) = timeout(grace, &mut serving).await {
-            return served.map_err(io::Error::other);
+        // The listening socket is closed by now. Both stages have a timeout, because a peer that does not read could
+        // otherwise keep this node from stopping.
+        for next in [Stage::Stopping, Stage::Ended] {
+            stage.send_replace(next);
+            let _ = timeout(self.context().config.limits.stop_grace, stage.closed()).await;
         }
-        let _ = stopping.send(Stage::Ended);
-        // A second timeout, because a peer that does not read could otherwise keep this node from stopping.
-        timeout(grace, serving).await.unwrap_or(Ok(())).map_err(io::Error::other)
+        Ok(())
     }
 
     /// Accepts and authenticates connections forever. The handshakes run in this future, not in tasks of their own.
-    async fn accept(&self, listener: TcpListener, admit: mpsc::Sender<AuthenticatedConnection>) {
+    async fn accept(&self, listener: TcpListener, admit: &(impl Fn(AuthenticatedConnection) + Sync)) {
         let limits = &self.context().config.limits;
         let permits = Permits {
             members: Arc::new(Semaphore::new(limits.connections_max)),
@@ -155,7 +142,7 @@ impl PeerLinks {
             {
                 oldest.abort();
             }
-            let (authenticating, handle) = abortable(self.authenticate(stream, from, permits.clone(), admit.clone()));
+            let (authenticating, handle) = abortable(self.authenticate(stream, from, permits.clone(), admit));
             running.insert(id, handle);
             handshakes.push(async move { (id, authenticating.await) });
         }
@@ -166,7 +153,7 @@ impl PeerLinks {
         stream: TcpStream,
         from: SocketAddr,
         permits: Permits,
-        admit: mpsc::Sender<AuthenticatedConnection>,
+        admit: &(impl Fn(AuthenticatedConnection) + Sync),
     ) {
         let (context, from) = (self.context(), from.ip());
         if let Err(error) = stream.set_nodelay(true) {
@@ -185,13 +172,35 @@ impl PeerLinks {
         context.clocks.sample(proved.node, proved.wall_ms, (context.config.wall_ms)());
         context.notices.accepted(from);
         self.retry_now(proved.node);
-        // Sending fails only when this node is stopping.
         let admission = Admission::new(Arc::clone(context), proved);
         let access = context.config.access.clone();
-        let authenticated =
-            AuthenticatedConnection { wire, access, node: proved.node, _permit: permit, _admission: admission };
-        let _ = admit.send(authenticated).await;
+        admit(AuthenticatedConnection { wire, access, node: proved.node, _permit: permit, _admission: admission });
     }
+}
+
+/// Runs HTTP/2 on a connection until the peer closes it, or the listener stops and the stream has ended.
+async fn serve_connection(connection: AuthenticatedConnection, service: GrpcService) {
+    let mut stopped = service.stopped.clone();
+    let service =
+        PeerServer::new(service).max_decoding_message_size(GRPC_BYTES_MAX).max_encoding_message_size(GRPC_BYTES_MAX);
+    let serving = http2::Builder::new(ConnectionTasks)
+        .timer(TokioTimer::new())
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_frame_size(HTTP2_FRAME_BYTES_MAX)
+        .max_concurrent_streams(1)
+        // Longer than the interval of the slowest poll, so that a link with polls needs no ping from this side.
+        .keep_alive_interval(3 * KEEPALIVE)
+        .keep_alive_timeout(KEEPALIVE)
+        .serve_connection(TokioIo::new(connection), TowerToHyperService::new(service));
+    let mut serving = std::pin::pin!(serving);
+    // The dialer logs why a connection has broken.
+    tokio::select! {
+        biased;
+        _ = &mut serving => return,
+        _ = stopped.changed() => serving.as_mut().graceful_shutdown(),
+    }
+    drop(serving.await);
 }
 
 /// Encrypts the connection if the dialer begins with TLS, and runs the handshake.
@@ -232,18 +241,14 @@ fn stages(stopped: watch::Receiver<Stage>) -> Pin<Box<dyn Stream<Item = Stage> +
 struct GrpcService {
     service: DynService,
     context: Arc<Context>,
+    /// The node that the handshake has authenticated.
+    from: NodeId,
     stopped: watch::Receiver<Stage>,
 }
 
 impl GrpcService {
-    fn exchange(
-        &self,
-        request: Request<Streaming<Message>>,
-        class: Class,
-    ) -> Result<Response<BoxStream<Message>>, Status> {
-        let Some(&Node(from)) = request.extensions().get::<Node>() else {
-            return Err(Status::unauthenticated("the connection has not authenticated"));
-        };
+    fn exchange(&self, request: Request<Streaming<Message>>, class: Class) -> Response<BoxStream<Message>> {
+        let from = self.from;
         let service = self.service.clone();
         let serve = move |id, request: Bytes| {
             let request_bytes = request.len();
@@ -264,7 +269,7 @@ impl GrpcService {
             context: Arc::clone(&self.context),
             stages: stages(self.stopped.clone()),
         };
-        Ok(Response::new(Box::pin(exchange)))
+        Response::new(Box::pin(exchange))
     }
 }
 
@@ -277,29 +282,25 @@ impl Peer for GrpcService {
     type CommandsStream = BoxStream<Message>;
 
     async fn control(&self, request: Request<Streaming<Message>>) -> Result<Response<BoxStream<Message>>, Status> {
-        self.exchange(request, Class::Control)
+        Ok(self.exchange(request, Class::Control))
     }
 
     async fn log(&self, request: Request<Streaming<Message>>) -> Result<Response<BoxStream<Message>>, Status> {
-        self.exchange(request, Class::Log)
+        Ok(self.exchange(request, Class::Log))
     }
 
     async fn snapshot(&self, request: Request<Streaming<Message>>) -> Result<Response<BoxStream<Message>>, Status> {
-        self.exchange(request, Class::Snapshot)
+        Ok(self.exchange(request, Class::Snapshot))
     }
 
     async fn publish(&self, request: Request<Streaming<Message>>) -> Result<Response<BoxStream<Message>>, Status> {
-        self.exchange(request, Class::Publish)
+        Ok(self.exchange(request, Class::Publish))
     }
 
     async fn commands(&self, request: Request<Streaming<Message>>) -> Result<Response<BoxStream<Message>>, Status> {
-        self.exchange(request, Class::Commands)
+        Ok(self.exchange(request, Class::Commands))
     }
 }
-
-/// The node that a connection's handshake has authenticated. tonic passes it to the service.
-#[derive(Clone, Copy)]
-struct Node(NodeId);
 
 /// An authenticated connection.
 struct AuthenticatedConnection {
@@ -333,14 +334,6 @@ impl Admission {
 impl Drop for Admission {
     fn drop(&mut self) {
         self.context.admitted.lock().remove(&self.number);
-    }
-}
-
-impl Connected for AuthenticatedConnection {
-    type ConnectInfo = Node;
-
-    fn connect_info(&self) -> Node {
-        Node(self.node)
     }
 }
 

@@ -16,11 +16,12 @@ use std::future::Future;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt as _};
 use numbers::splitmix::mix;
 use openraft::AsyncRuntime;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::task::futures::TaskLocalFuture;
 use tokio::time;
@@ -134,6 +135,13 @@ pub(crate) fn draw() -> u64 {
     LOCAL.try_with(TaskState::draw).unwrap_or(0)
 }
 
+#[expect(clippy::disallowed_methods, reason = "the crate's one spawn site: openraft's tasks and the group's own")]
+fn spawn_movable<T: Send + 'static>(task: BoxFuture<'static, T>) -> JoinHandle<T> {
+    let (sender, mut output) = oneshot::channel();
+    let task = Box::pin(task.map(|output| drop(sender.send(output))));
+    tokio::spawn(crate::inline::movable(task).map(move |()| output.try_recv().expect("the task has ended")))
+}
+
 /// The async runtime for openraft: tokio, with a random seed and a clock rate for each task.
 #[derive(Debug)]
 pub(crate) struct SeededRuntime(Tokio);
@@ -187,11 +195,10 @@ impl AsyncRuntime for SeededRuntime {
     type Timeout<R, T: Future<Output = R> + Send> = time::Timeout<T>;
     type ThreadLocalRng = SmallRng;
     type Mpsc = <Tokio as AsyncRuntime>::Mpsc;
-    type Watch = <Tokio as AsyncRuntime>::Watch;
+    type Watch = super::watch::Watch;
     type Oneshot = <Tokio as AsyncRuntime>::Oneshot;
     type Mutex<T: Send + 'static> = <Tokio as AsyncRuntime>::Mutex<T>;
 
-    #[expect(clippy::disallowed_methods, reason = "the crate's one spawn site: openraft's tasks and the group's own")]
     fn spawn<T>(future: T) -> JoinHandle<T::Output>
     where
         T: Future + Send + 'static,
@@ -199,7 +206,7 @@ impl AsyncRuntime for SeededRuntime {
     {
         // tokio's code for a task is compiled once for each type of future.
         let task: BoxFuture<'static, T::Output> = Box::pin(future);
-        tokio::spawn(match LOCAL.try_with(TaskState::child) {
+        spawn_movable(match LOCAL.try_with(TaskState::child) {
             Ok(child) => Box::pin(scope(child, task)),
             Err(_) => task,
         })

@@ -9,8 +9,6 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use node::tasks::RAFT_THREAD;
-
 /// How long the Raft thread waits for its line.
 const RAFT_TIMEOUT: Duration = Duration::from_millis(50);
 /// While this much is queued, the lines of the Raft thread are dropped and counted.
@@ -71,7 +69,7 @@ impl LogQueue {
 
 impl Write for &LogQueue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let may_block = thread::current().name() != Some(RAFT_THREAD) || thread::panicking();
+        let may_block = !raft::inline::holds_raft_lock() || thread::panicking();
         let mut state = self.lock();
         if !may_block && state.lines.len() >= QUEUED_BYTES_MAX {
             state.dropped_count += 1;
