@@ -269,7 +269,7 @@ impl Disk {
     /// Does the background work after each round of the log thread. It passes records to sled when many have
     /// accumulated, and begins a checkpoint when one is due.
     pub(crate) fn tidy(&mut self, now: Instant) -> io::Result<()> {
-        if self.unapplied.records() >= UNAPPLIED_RECORDS_MAX || self.unapplied.weight_bytes() >= UNAPPLIED_BYTES_MAX {
+        if self.is_batch_full() {
             self.apply()?;
         }
         self.poll_checkpoint()?;
@@ -280,6 +280,21 @@ impl Disk {
         }
         self.tidy_due = if self.is_checkpoint_running { Some(now + CHECKPOINT_POLL) } else { due };
         Ok(())
+    }
+
+    fn is_batch_full(&self) -> bool {
+        self.unapplied.records() >= UNAPPLIED_RECORDS_MAX || self.unapplied.weight_bytes() >= UNAPPLIED_BYTES_MAX
+    }
+
+    /// Whether entries of this length take one write and one sync, and need no [`Disk::tidy`] before.
+    pub(crate) fn has_room_for(&self, bytes: usize) -> bool {
+        /// More than the keys and heads in a record of a few entries.
+        const OVERHEAD_BYTES: u64 = 64 << 10;
+        let has_spares = self.has_pointers() && self.journal.segments.unpinned_count() >= UNPINNED_MIN;
+        (bytes < keys::LARGE_BYTES_MIN || has_spares)
+            && self.journal.at() + bytes as u64 + OVERHEAD_BYTES <= self.journal.file_bytes()
+            && !self.is_turn_requested
+            && !self.is_batch_full()
     }
 
     /// Shrinks or removes a segment that the journal does not need. Returns the open file of a removed one.

@@ -31,7 +31,7 @@ pub(crate) const FORMAT_WITHOUT_POINTERS: u32 = 3;
 
 /// An entry of at least this length stays in the journal, and sled gets a pointer to it. sled would write it several
 /// times, whenever it rewrites the entry's leaf.
-const LARGE_BYTES_MIN: usize = 1 << 10;
+pub(crate) const LARGE_BYTES_MIN: usize = 1 << 10;
 
 /// The length of the value that holds a [`Pointer`].
 pub(crate) const POINTER_BYTES: usize = 4 + 8 + 8 + 4 + 8 + 4;
@@ -203,9 +203,7 @@ pub(crate) fn announced_length(value: &[u8]) -> usize {
 
 /// Encodes a log id as a value.
 pub(crate) fn encode_id(key: &[u8], id: LogId) -> Vec<u8> {
-    let mut value = vec![0; 4];
-    value.extend_from_slice(&id.term.to_le_bytes());
-    value.extend_from_slice(&id.index.to_le_bytes());
+    let mut value = [&[0; 4][..], &id.term.to_le_bytes(), &id.index.to_le_bytes()].concat();
     seal(key, &mut value);
     value
 }

@@ -154,6 +154,7 @@ mod group;
 mod identity;
 mod journal;
 mod keys;
+mod log_thread;
 mod marks;
 mod notes;
 mod opening;

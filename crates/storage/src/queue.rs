@@ -43,7 +43,7 @@ impl Work {
     }
 
     /// Whether this work can wait for the log thread's next wake-up, if that comes soon anyway.
-    fn is_lazy(&self) -> bool {
+    pub(crate) fn is_lazy(&self) -> bool {
         matches!(self, Self::Change(_, LogChange::Committed(_), _) | Self::Snapshot(..))
     }
 }
@@ -63,7 +63,7 @@ struct QueueState {
     closing: bool,
 }
 
-/// The queue, which only the log thread reads. Its length is limited by the callers: `raft` sends only a few appends
+/// The queue. Only the holder of the writer takes work from it. Its length is limited by the callers: `raft` sends only a few appends
 /// ahead.
 pub(crate) struct Queue {
     state: Mutex<QueueState>,
@@ -78,27 +78,37 @@ impl Queue {
 
     /// Adds work. Returns the work as an error once the queue is closed.
     pub(crate) fn push(&self, work: Work) -> Result<(), Work> {
+        self.push_quietly(work).map(|()| self.maybe_wake())
+    }
+
+    /// Adds work that the caller is going to do itself. It must call [`Self::maybe_wake`] afterwards.
+    pub(crate) fn push_quietly(&self, work: Work) -> Result<(), Work> {
         let mut state = self.state.lock();
         if state.closing {
             return Err(work);
         }
+        state.work.push_back(work);
+        Ok(())
+    }
+
+    /// Wakes the log thread if the queued work cannot wait.
+    pub(crate) fn maybe_wake(&self) {
+        let mut state = self.state.lock();
         let wake = match state.sleep {
             Sleep::Awake => false,
-            Sleep::Nap => !work.is_lazy(),
-            Sleep::Deep => true,
+            Sleep::Nap => !state.work.iter().rev().all(Work::is_lazy),
+            Sleep::Deep => !state.work.is_empty(),
         };
-        state.work.push_back(work);
         if wake {
             state.sleep = Sleep::Awake;
             drop(state);
             self.wake.notify_one();
         }
-        Ok(())
     }
 
-    /// Whether the queue has work.
+    /// Whether the queue has work that cannot wait.
     pub(crate) fn is_busy(&self) -> bool {
-        !self.state.lock().work.is_empty()
+        !self.state.lock().work.iter().all(Work::is_lazy)
     }
 
     /// Refuses further work. The log thread ends after the work that is already queued.
@@ -107,29 +117,40 @@ impl Queue {
         self.wake.notify_one();
     }
 
-    /// Takes the next batch of work from the queue. If there is none, waits for at most `wait` (`None`: without limit),
-    /// and may return an empty batch. Returns `None` when the queue is closed and empty.
-    pub(crate) fn round(&self, wait: Option<Duration>) -> Option<Vec<Work>> {
+    /// Sleeps until there is work, for at most `timeout` (`None`: without limit). Returns false when the queue is closed
+    /// and empty.
+    pub(crate) fn wait(&self, timeout: Option<Duration>) -> bool {
         let mut state = self.state.lock();
-        if state.work.is_empty() && !state.closing {
-            match wait {
-                Some(wait) if wait.is_zero() => {}
-                Some(wait) => {
-                    state.sleep = Sleep::Nap;
-                    self.wake.wait_for(&mut state, wait);
-                }
-                None => {
-                    state.sleep = Sleep::Deep;
-                    while state.sleep == Sleep::Deep && !state.closing {
-                        self.wake.wait(&mut state);
-                    }
-                }
+        match timeout {
+            _ if state.closing => (),
+            Some(timeout) if !timeout.is_zero() && state.work.iter().all(Work::is_lazy) => {
+                state.sleep = Sleep::Nap;
+                self.wake.wait_for(&mut state, timeout);
             }
-            state.sleep = Sleep::Awake;
+            None if state.work.is_empty() => {
+                state.sleep = Sleep::Deep;
+                self.wake.wait_while(&mut state, |state| state.sleep == Sleep::Deep && !state.closing);
+            }
+            _ => (),
         }
-        if state.closing && state.work.is_empty() {
-            return None;
-        }
+        state.sleep = Sleep::Awake;
+        !state.closing || !state.work.is_empty()
+    }
+
+    /// Takes all work if it is only appends, and `accepts` their length. The log thread must be about to wake by itself,
+    /// because it does the background work that follows.
+    pub(crate) fn take_appends(&self, accepts: impl FnOnce(usize) -> bool) -> Option<Vec<Work>> {
+        let mut state = self.state.lock();
+        let is_append =
+            |work: &Work| matches!(work, Work::Change(_, LogChange::Append(_) | LogChange::Committed(_), _));
+        let bytes = state.work.iter().map(Work::bytes).sum();
+        (state.sleep == Sleep::Nap && state.work.iter().all(is_append) && bytes <= ROUND_BYTES_MAX && accepts(bytes))
+            .then(|| state.work.drain(..).collect())
+    }
+
+    /// Takes the work for one round, which may be none.
+    pub(crate) fn take_round(&self) -> Vec<Work> {
+        let mut state = self.state.lock();
         let (mut bytes, mut count) = (0, 0);
         while count < ROUND_CHANGES_MAX
             && let Some(work) = state.work.get(count)
@@ -140,6 +161,6 @@ impl Queue {
             }
             count += 1;
         }
-        Some(state.work.drain(..count).collect())
+        state.work.drain(..count).collect()
     }
 }

@@ -24,6 +24,7 @@ use crate::damage::KnownDamage;
 use crate::files_thread::FilesThread;
 use crate::group::GroupState;
 use crate::identity::Identity;
+use crate::log_thread::LogThread;
 use crate::notes::Notes;
 use crate::opening::{DirectoryComponents, DirectoryLock};
 use crate::queue::{Queue, Work};
@@ -76,6 +77,7 @@ pub struct Store(Arc<Inner>);
 
 struct Inner {
     shared: Arc<Shared>,
+    log: Arc<LogThread>,
     identity: Identity,
     /// The sled tree, for readers. `None` once the store is closed, because sled's file stays locked as long as a
     /// handle exists.
@@ -112,8 +114,10 @@ impl Store {
         let reserve = Arc::clone(disk.reserve());
         let files = FilesThread::start(Arc::clone(&reserve))?;
         let writer = Writer::new(Arc::clone(&shared), disk, marks, snapshots.clone(), files.clone());
+        let log = Arc::new(LogThread::new(writer));
+        let running = Arc::clone(&log);
         let log_thread = spawn("log", move || {
-            writer.run();
+            running.run();
             // Release the lock LAST: another process may use the directory only after sled's file is closed.
             drop(lock);
         })?;
@@ -121,6 +125,7 @@ impl Store {
         let verifier = SledVerifier::new(Arc::clone(&shared), raft.clone(), Arc::clone(&reserve));
         Ok(Self(Arc::new(Inner {
             shared,
+            log,
             identity,
             tree,
             raft,
@@ -287,7 +292,7 @@ impl LogStore for Store {
     }
 
     fn submit(&self, group: GroupId, change: LogChange, done: Done) {
-        if let Err(Work::Change(_, _, done)) = self.0.shared.queue.push(Work::Change(group, change, done)) {
+        if let Err(Work::Change(_, _, done)) = self.0.log.submit(Work::Change(group, change, done)) {
             done(Err(stopping()));
         }
     }

@@ -1,6 +1,6 @@
-//! The log thread: takes the queued changes, writes them as one journal record, syncs once, and acknowledges them.
+//! The writer of the log: writes queued changes as one journal record, and syncs once. `log_thread.rs` says who runs it.
 //!
-//! The `marks` file records each group's last durable entry and vote. One round of the thread has these steps:
+//! The `marks` file records each group's last durable entry and vote. One round has these steps:
 //!
 //! 1. If a log is truncated, lower its last durable entry in `marks`.
 //! 2. Write the record to the journal, and sync the journal.
@@ -78,7 +78,7 @@ impl Shared {
     }
 }
 
-/// The state of the log thread.
+/// Everything that a write to the log changes.
 pub(crate) struct Writer {
     pub(crate) shared: Arc<Shared>,
     pub(crate) disk: Disk,
@@ -140,15 +140,8 @@ impl Writer {
         }
     }
 
-    /// Works until the queue is closed and empty. Then syncs everything, and records the clean shutdown in the `marks`
-    /// file.
-    pub(crate) fn run(mut self) {
-        while let Some(work) = self.shared.queue.round(self.timeout()) {
-            self.shared.health.record_round(Some(now()));
-            self.round(work);
-            self.idle_work();
-            self.shared.health.record_round(None);
-        }
+    /// Syncs everything, and records the clean shutdown in the `marks` file.
+    pub(crate) fn close(mut self) {
         if self.failed.is_some() {
             return;
         }
@@ -162,7 +155,7 @@ impl Writer {
     }
 
     /// How long the thread may sleep while the queue is empty.
-    fn timeout(&self) -> Option<Duration> {
+    pub(crate) fn timeout(&self) -> Option<Duration> {
         if self.failed.is_some() {
             return None;
         }
@@ -175,7 +168,8 @@ impl Writer {
         due.map(|due| due.saturating_duration_since(now()).min(LAZY))
     }
 
-    fn round(&mut self, work: Vec<Work>) {
+    /// Does the work, and returns the function that acknowledges it.
+    pub(crate) fn round(&mut self, work: Vec<Work>) -> impl FnOnce() + use<> {
         let idle = work.is_empty();
         let mut round = Round::default();
         for work in work {
@@ -189,12 +183,14 @@ impl Writer {
         if let Err(error) = &result {
             self.fail(error);
         }
-        for (done, answer) in round.answers {
-            done(answer.and_then(|()| clone_result(&result)));
-        }
-        for barrier in round.barriers {
-            // The caller may have dropped the receiver.
-            let _gone = barrier.send(clone_result(&result));
+        move || {
+            for (done, answer) in round.answers {
+                done(answer.and_then(|()| clone_result(&result)));
+            }
+            for barrier in round.barriers {
+                // The caller may have dropped the receiver.
+                let _gone = barrier.send(clone_result(&result));
+            }
         }
     }
 
@@ -403,7 +399,7 @@ impl Writer {
 
     /// Does the background work: removes purged keys, frees segments of the journal, writes the `marks` file and commit
     /// indexes, runs the sync of `appendfsync everysec`, and passes records to sled.
-    fn idle_work(&mut self) {
+    pub(crate) fn idle_work(&mut self) {
         if self.failed.is_some() {
             return;
         }
@@ -566,6 +562,6 @@ pub(crate) fn clone_result(result: &io::Result<()>) -> io::Result<()> {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the log thread's own timers; production only, `sim` has another store")]
-fn now() -> Instant {
+pub(crate) fn now() -> Instant {
     Instant::now()
 }

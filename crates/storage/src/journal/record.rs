@@ -31,13 +31,10 @@ pub(crate) struct Record {
 impl Record {
     /// A record without changes.
     pub(crate) fn new() -> Self {
-        Self {
-            bytes: vec![0; HEAD_BYTES],
-            payloads: Vec::new(),
-            payload_bytes: 0,
-            insertion_count: 0,
-            removal_count: 0,
-        }
+        // Room for a small entry with the keys of its group.
+        let mut bytes = Vec::with_capacity(512);
+        bytes.resize(HEAD_BYTES, 0);
+        Self { bytes, payloads: Vec::new(), payload_bytes: 0, insertion_count: 0, removal_count: 0 }
     }
 
     /// Whether the record has no changes.
