@@ -61,6 +61,7 @@
 
 mod args;
 mod blocking;
+mod cost;
 mod data;
 mod describe;
 mod error;
@@ -89,6 +90,7 @@ pub use blocking::{
     HasReply, TimeoutPosition, Wait, Waits, block_ms, has_reply, is_null, read_or_wait, servable, shorten_wait,
     unread_bytes, wait_of, with_bounded_growth, with_fixed_ids,
 };
+pub use cost::{Cost, list_end_bytes};
 pub use data::hashes::{FieldsetCommand, Fieldsets};
 pub use data::keys::loaded_values::is_built_in_type;
 pub use data::keys::{MigrateArgs, swapped_databases, target_database};
@@ -134,7 +136,7 @@ pub use spec::{
 };
 pub use table::registry::registered;
 pub use table::{
-    Family, Group, RowNumber, counted_rows, families, group_of, internal_row, is_built_in, lookup,
+    Family, Group, RowNumber, counted_rows, families, group_of, internal_row, is_built_in, is_plain_write, lookup,
     may_be_of_loaded_module, resolve, resolve_with, row_number, rows, subcommands, unknown_command, write_help,
 };
 pub use time::write_time;

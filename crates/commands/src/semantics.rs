@@ -85,6 +85,11 @@ pub fn depends_on_semantics(raw: &[u8]) -> bool {
     resp::parse_stored(raw, &mut ArgumentRanges::default()).is_ok_and(test)
 }
 
+/// Whether [`depends_on_semantics`] is true for some calls of a core command.
+pub(crate) fn may_differ(spec: &Spec) -> bool {
+    DIFFERENT.iter().any(|(name, _)| *name == spec.container_name().unwrap_or(spec.name))
+}
+
 /// Whether a command that is replayed from a Redis 8 log may succeed under `Semantics::V1`, but with a different result
 /// than it had on Redis.
 pub fn replays_wrongly_with_v1(raw: &[u8]) -> bool {

@@ -26,6 +26,7 @@ use resp::{Arguments, Reply};
 
 use crate::args::Args;
 use crate::blocking::Waits;
+use crate::cost::Cost;
 use crate::error::CommandResult;
 use crate::node::cluster::ClusterCommand;
 use crate::node::scripting::ScriptCommand;
@@ -248,8 +249,8 @@ pub struct Spec {
     pub(crate) grows_slightly: bool,
     pub(crate) converts: bool,
     pub(crate) scans_value: bool,
-    /// Whether the cost and the reply of a call depend on the length of its arguments, and hardly on the values.
-    pub is_cheap: fn(Arguments<'_>) -> bool,
+    /// What the time and the reply of a call depend on.
+    pub cost: fn(Arguments<'_>) -> Cost,
     /// How the command runs when its data is on several shards.
     pub across_shards: AcrossShards,
     /// What the command does with databases.
@@ -282,7 +283,7 @@ impl Spec {
             grows_slightly: false,
             converts: false,
             scans_value: false,
-            is_cheap: |_| false,
+            cost: |_| Cost::Unknown,
             across_shards: AcrossShards::Whole,
             database_use: DatabaseUse::Selected,
             propagation: Propagation::Value,
@@ -393,14 +394,24 @@ impl Spec {
         self
     }
 
-    /// States that every call is cheap: see [`Spec::is_cheap`].
+    /// States that every call has [`Cost::Arguments`].
     pub(crate) const fn cheap(self) -> Self {
-        self.cheap_if(|_| true)
+        self.costs(|_| Cost::Arguments)
     }
 
-    /// States which calls are cheap.
-    pub(crate) const fn cheap_if(self, is_cheap: fn(Arguments<'_>) -> bool) -> Self {
-        Self { is_cheap, ..self }
+    /// States that every call has [`Cost::ListEnd`].
+    pub(crate) const fn pops_one(self) -> Self {
+        self.costs(|_| Cost::ListEnd)
+    }
+
+    /// States that every call has [`Cost::Values`].
+    pub(crate) const fn linear(self) -> Self {
+        self.costs(|_| Cost::Values)
+    }
+
+    /// States what each call costs.
+    pub(crate) const fn costs(self, cost: fn(Arguments<'_>) -> Cost) -> Self {
+        Self { cost, ..self }
     }
 
     /// States how replicas of Redis get the changes, if not as whole values.

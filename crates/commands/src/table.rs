@@ -166,7 +166,7 @@ pub fn group_of(spec: &Spec) -> Group {
 
 /// The rows of a container's subcommands.
 pub fn subcommands(container: &Spec) -> impl Iterator<Item = &'static Spec> {
-    let row = find(hash(START, container.name.as_bytes()), |row| row == container.name);
+    let row = find_row(container.name.as_bytes());
     let candidates = row.is_some_and(|row| row.has_subcommands).then(rows).into_iter().flatten();
     candidates.filter(move |row| row.container_name() == Some(container.name))
 }
@@ -196,7 +196,10 @@ const ONE_COMMAND: &str = "DEBUG";
 struct Row {
     spec: &'static Spec,
     group: Group,
+    hash: u64,
     has_subcommands: bool,
+    is_subcommand: bool,
+    is_plain_write: bool,
     position: RowNumber,
 }
 
@@ -237,8 +240,8 @@ pub fn row_number(spec: &Spec) -> RowNumber {
 }
 
 /// The entry of a built-in command.
-fn row_of(spec: &Spec) -> Row {
-    find(hash(START, spec.name.as_bytes()), |row| row == spec.name).expect("every row is in the table")
+fn row_of(spec: &Spec) -> &'static Row {
+    find_row(spec.name.as_bytes()).expect("every row is in the table")
 }
 
 fn table() -> &'static Table {
@@ -250,28 +253,43 @@ fn table() -> &'static Table {
         let grouped = families().iter().flat_map(|family| family.rows.iter().map(|spec| (family.group, spec)));
         for (number, (group, spec)) in grouped.enumerate() {
             let has_subcommands = containers.contains(&spec.name);
-            let mut at = hash(START, spec.name.as_bytes());
+            let hash = hash(START, spec.name.as_bytes());
+            let mut at = first_slot(hash);
             while slots[at % TABLE_SLOTS].is_some() {
                 at = at.wrapping_add(1);
             }
-            slots[at % TABLE_SLOTS] =
-                Some(Row { spec, group, has_subcommands, position: RowNumber { number, is_quick: spec.is_quick() } });
+            slots[at % TABLE_SLOTS] = Some(Row {
+                spec,
+                hash,
+                group,
+                has_subcommands,
+                is_subcommand: spec.container_name().is_some(),
+                is_plain_write: matches!(group, Group::String | Group::Hash) && !crate::semantics::may_differ(spec),
+                position: RowNumber { number, is_quick: spec.is_quick() },
+            });
         }
         Table { slots, row_count: rows().count() }
     })
 }
 
-/// The initial value of the hash, which is FNV-1a over the name in upper case.
-const START: usize = 0x811c_9dc5;
-fn hash(start: usize, name: &[u8]) -> usize {
-    name.iter().fold(start, |hash, byte| (hash ^ usize::from(byte.to_ascii_uppercase())).wrapping_mul(0x0100_0193))
+const START: u64 = 0;
+/// Names of the same length up to this one have the same hash only if they differ in nothing but case.
+const EXACT_HASH_BYTES: usize = 8;
+
+fn hash(start: u64, name: &[u8]) -> u64 {
+    name.iter().fold(start, |hash, byte| hash.rotate_left(8) ^ u64::from(byte.to_ascii_uppercase()))
 }
 
-fn find(hash: usize, is_named: impl Fn(&str) -> bool) -> Option<Row> {
+/// Fibonacci hashing.
+fn first_slot(hash: u64) -> usize {
+    (hash.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - TABLE_SLOTS.ilog2())) as usize
+}
+
+fn find(hash: u64, is_named: impl Fn(&str) -> bool) -> Option<&'static Row> {
     let table = table();
-    let mut at = hash;
-    while let Some(row) = table.slots[at % TABLE_SLOTS] {
-        if is_named(row.spec.name) {
+    let mut at = first_slot(hash);
+    while let Some(row) = &table.slots[at % TABLE_SLOTS] {
+        if row.hash == hash && is_named(row.spec.name) {
             return Some(row);
         }
         at = at.wrapping_add(1);
@@ -279,11 +297,17 @@ fn find(hash: usize, is_named: impl Fn(&str) -> bool) -> Option<Row> {
     None
 }
 
-fn find_row(name: &[u8]) -> Option<Row> {
+fn find_row(name: &[u8]) -> Option<&'static Row> {
     if name.len() > NAME_BYTES_MAX {
         return None;
     }
-    find(hash(START, name), |row| row.as_bytes().eq_ignore_ascii_case(name))
+    let is_exact = name.len() <= EXACT_HASH_BYTES;
+    find(hash(START, name), |row| row.len() == name.len() && (is_exact || row.as_bytes().eq_ignore_ascii_case(name)))
+}
+
+/// Whether a write can serve no blocked client, and is the same under all semantics.
+pub fn is_plain_write(spec: &Spec) -> bool {
+    find_row(spec.name.as_bytes()).is_some_and(|row| row.is_plain_write)
 }
 
 /// Looks up the row of a command, or of a subcommand written as `container|name`. The lookup ignores case.
@@ -324,7 +348,7 @@ pub fn resolve_with(
 ) -> Result<&'static Spec, CommandError> {
     let name = arguments.name();
     // Rows of subcommands are named `container|name`, but clients cannot call them by that name.
-    let found = find_row(name).filter(|row| row.spec.container_name().is_none());
+    let found = find_row(name).filter(|row| !row.is_subcommand);
     let Some(row) = found else { return other().ok_or_else(|| unknown_command(arguments)) };
     let mut spec = row.spec;
     if row.has_subcommands

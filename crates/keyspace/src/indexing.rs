@@ -76,8 +76,13 @@ pub(crate) struct Indexing {
 
 impl Indexing {
     #[inline]
+    fn covers(&self, database: usize, key: &[u8]) -> bool {
+        database == 0 && self.indexes.as_ref().is_some_and(|indexes| indexes.covers(key))
+    }
+
+    #[inline]
     pub(crate) fn record_key(&mut self, database: usize, key: &[u8]) {
-        if database == 0 && self.indexes.as_ref().is_some_and(|indexes| indexes.covers(key)) {
+        if self.covers(database, key) {
             let keys = &mut self.changes.get_or_insert_default().keys;
             if keys.last().is_none_or(|last| **last != *key) {
                 keys.push(key.into());
@@ -112,6 +117,11 @@ impl Keyspace {
     /// Whether there are secondary indexes.
     pub fn has_indexes(&self) -> bool {
         self.indexing.indexes.is_some()
+    }
+
+    /// Whether a key with this name can be in an index.
+    pub fn may_index(&self, database: usize, key: &[u8]) -> bool {
+        self.indexing.covers(database, key)
     }
 
     /// Sets how much memory the indexes may still take on this node. A key that needs more waits, and its index answers

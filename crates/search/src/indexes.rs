@@ -121,6 +121,11 @@ pub fn index_stats(keyspace: &Keyspace) -> IndexStats {
 }
 
 impl IndexWork {
+    /// Whether any index has background work.
+    pub fn is_pending(keyspace: &Keyspace) -> bool {
+        keyspace.indexes::<Indexes>().is_some_and(|indexes| !indexes.busy.is_empty())
+    }
+
     /// Chooses the next step, and does the part of it that only reads. `None` if there is no work.
     pub fn plan(keyspace: &Keyspace) -> Option<Self> {
         let indexes = keyspace.indexes::<Indexes>()?;

@@ -36,7 +36,7 @@ use crate::feed::FeedChange;
 use crate::fence::{self, FencedSlots};
 use crate::import::Import;
 use crate::inbox::Delivery;
-use crate::op::{BATCH_BYTES_MAX, Op, Slots, offset};
+use crate::op::{BATCH_BYTES_MAX, Op, Slots, fits_batch, offset};
 use crate::route::Route;
 use crate::staged::Staged;
 use outcome::Outcome;
@@ -102,6 +102,8 @@ pub(crate) struct Batch {
     has_scripts: bool,
     has_users: bool,
     wants_v2: bool,
+    /// All items are plain writes, so none serves a blocked client.
+    is_plain: bool,
     has_requests: bool,
     has_steps: bool,
     /// Whether the scripts of proxies may run across shards. Set when the batch is sealed.
@@ -252,7 +254,7 @@ impl Batch {
         self.is_empty()
             || self.kind == EntryKind::Commands
                 && staged.kind == EntryKind::Commands
-                && self.bytes() + staged.items.len() + staged.reads.len() <= BATCH_BYTES_MAX
+                && fits_batch(self.ops.len() + staged.ops.len(), self.bytes() + staged.items.len() + staged.reads.len())
     }
 
     /// Moves a connection's staged commands into the batch, which leaves `staged` empty.
@@ -272,6 +274,7 @@ impl Batch {
             }
             self.payload.extend_from_slice(staged.items.get(entry::HEADER_BYTES..).unwrap_or_default());
         }
+        self.is_plain = (self.is_plain || self.items == 0) && staged.plain_count == staged.item_count;
         self.items += staged.item_count;
         if staged.kind != EntryKind::Commands {
             self.kind = staged.kind;

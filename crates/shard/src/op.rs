@@ -6,11 +6,18 @@ use slot::Slot;
 use crate::blocked::BlockedId;
 use crate::entry::{self, Item};
 
-/// A batch accepts no further commands beyond this size, unless it is empty. When the batch is sealed, the commands of
-/// blocked clients may add up to this many bytes again.
+/// A batch accepts no further commands beyond this size, unless they are few: see [`fits_batch`]. When the batch is
+/// sealed, the commands of blocked clients may add up to this many bytes again.
 pub(crate) const BATCH_BYTES_MAX: usize = 64 * 1024;
+/// The limit for a batch of at most [`RUN_OPS_MAX`] commands, which shares its sync among large values.
+pub(crate) const WIDE_BATCH_BYTES_MAX: usize = 4 * BATCH_BYTES_MAX;
 /// The most commands that a connection adds to a batch at once. This limits the number of replies per entry.
 pub(crate) const RUN_OPS_MAX: usize = 1024;
+
+/// Whether one batch may have this many commands and bytes.
+pub(crate) const fn fits_batch(op_count: usize, bytes: usize) -> bool {
+    bytes <= if op_count <= RUN_OPS_MAX { WIDE_BATCH_BYTES_MAX } else { BATCH_BYTES_MAX }
+}
 
 /// One command of a batch. The variant says where apply finds it: in the log entry, or among the batch's reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

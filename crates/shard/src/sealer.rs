@@ -8,13 +8,14 @@ mod disk;
 mod lease;
 mod stall_log;
 
-use std::pin::Pin;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use platform::tasks;
-use raft::Clock;
+use raft::{Clock, inline};
 use tokio::time::Instant;
 
 use crate::replica::Replica;
@@ -32,14 +33,21 @@ const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Seals the batches of a replica and proposes them, until the node stops.
 pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, group: raft::Group) {
+    inline::movable(Box::pin(seal(node, replica, group))).await;
+}
+
+async fn seal<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, group: raft::Group) {
     let (mut ticked, mut last_health_check) = (Instant::now(), Instant::now());
     let mut proposed_at_ns = 0;
     let mut stall_log = stall_log::StallLog::default();
     let mut disk_faults = disk::FaultHandler::default();
     let mut evaluation: Option<Evaluation> = None;
+    let mut next_tick = pin!(tokio::time::sleep_until(ticked + HEALTH_CHECK_INTERVAL));
     loop {
         // A node can hold many idle replicas, so each should wake up rarely.
-        let until_tick = if may_be_due(&replica) { TICK } else { HEALTH_CHECK_INTERVAL };
+        if next_tick.deadline() > ticked + TICK && may_be_due(&replica) {
+            next_tick.as_mut().reset(ticked + TICK);
+        }
         let tick = tokio::select! {
             biased;
             (sealed, result) = async { evaluation.as_mut().expect("there is one").await }, if evaluation.is_some() => {
@@ -50,11 +58,15 @@ pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, g
                 false
             }
             () = replica.shard.batches.due.notified() => false,
-            () = tokio::time::sleep_until(ticked + until_tick) => true,
+            () = &mut next_tick => true,
         };
+        if tick {
+            poll_fn(inline::poll_on_raft_thread).await;
+        }
         let now_ns = node.clock().monotonic_ns();
         if tick {
             ticked = Instant::now();
+            next_tick.as_mut().reset(ticked + HEALTH_CHECK_INTERVAL);
             replica.shard.give_up_overdue(now_ns, replica.leads() && replica.holds_lease(now_ns));
             replica.shard.batches.maybe_withdraw_steps(now_ns);
             lease::check(&replica, now_ns);

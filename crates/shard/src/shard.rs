@@ -111,6 +111,8 @@ pub(crate) use transactions::Queried;
 
 /// At most this many entries are in flight.
 pub(crate) const IN_FLIGHT_MAX: u32 = 4;
+/// With this many commands a batch does not wait for its I/O thread. Other cores commit it while that thread reads on.
+const PIPELINED_COMMANDS_MIN: usize = 256;
 /// How long a batch may wait to be proposed before it is refused. The timer runs only during a fault (fault_timer.rs).
 pub const HOLD_MAX_NS: u64 = 2_000_000_000;
 /// Replaces [`HOLD_MAX_NS`] while the leader is a hidden replica, which needs extra time to transfer its leadership.
@@ -258,6 +260,13 @@ impl Shard {
 
     /// Adds a connection's staged commands to the open batch.
     pub fn add(&self, staged: &mut Staged, route: Route, protocol: Protocol) -> AddOutcome {
+        let outcome = self.add_quietly(staged, route, protocol);
+        self.batches.maybe_wake_sealer();
+        outcome
+    }
+
+    /// Like [`Self::add`], for a caller that calls [`Batches::maybe_wake_sealer`] once it has added all that it has.
+    pub fn add_quietly(&self, staged: &mut Staged, route: Route, protocol: Protocol) -> AddOutcome {
         let mut open = self.batches.open.lock();
         // Check under the lock, so that a change of the serving state also sees the commands that were added just
         // before. Reads and settings are exempt on a leader, because they still need an entry while the shard
@@ -281,13 +290,9 @@ impl Shard {
         if let Some(keys) = self.held_keys(staged) {
             return AddOutcome::Locked(keys);
         }
-        // While nothing is in flight, the sealer rarely wakes up by itself. So wake it for the first command of a
-        // batch, even while sealing is paused, because it must be able to time the command out.
-        let is_news = open.batch.is_empty() && open.unanswered == 0;
         open.batch.add(staged, route, protocol);
-        let due = open.is_due() || is_news;
-        drop(open);
-        if due {
+        if open.batch.commands() >= PIPELINED_COMMANDS_MIN && open.is_due() {
+            drop(open);
             self.batches.due.notify_one();
         }
         AddOutcome::Accepted

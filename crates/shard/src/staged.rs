@@ -7,7 +7,7 @@ use slot::Slot;
 use crate::entry::keys::visit_item_keys;
 use crate::entry::{self, CommandHead, EntryKind, Shortage};
 use crate::exactly_once::{RequestId, RequestTag};
-use crate::op::{BATCH_BYTES_MAX, Op, RUN_OPS_MAX, Slots, offset};
+use crate::op::{BATCH_BYTES_MAX, Op, RUN_OPS_MAX, Slots, WIDE_BATCH_BYTES_MAX, offset};
 use crate::transaction::visit_keys;
 
 /// The commands that a connection collects from one socket read, so that it takes the shard's lock only once.
@@ -15,6 +15,8 @@ use crate::transaction::visit_keys;
 pub struct Staged {
     pub(crate) items: Vec<u8>,
     pub(crate) item_count: u32,
+    /// How many of the items are plain writes.
+    pub(crate) plain_count: u32,
     pub(crate) reads: Vec<u8>,
     pub(crate) ops: Vec<Op>,
     /// The kind of entry that the commands need. Settings, functions and ACL users each have their own kind.
@@ -151,7 +153,7 @@ impl Staged {
     /// Whether `more` bytes still fit.
     pub fn has_capacity(&self, more: usize) -> bool {
         self.ops.is_empty()
-            || (self.ops.len() < RUN_OPS_MAX && self.items.len() + self.reads.len() + more <= BATCH_BYTES_MAX)
+            || (self.ops.len() < RUN_OPS_MAX && self.items.len() + self.reads.len() + more <= WIDE_BATCH_BYTES_MAX)
     }
 
     /// Whether any staged command goes into the log.
@@ -201,9 +203,20 @@ impl Staged {
         self.has_users |= has_rules;
     }
 
+    /// Like [`Self::write`], for a command of [`commands::is_plain_write`].
+    pub fn plain_write(&mut self, database: u8, raw: &[u8]) {
+        self.put_tag(false);
+        self.put_command(CommandHead::of(database), raw);
+        self.plain_count += 1;
+    }
+
     fn write_with(&mut self, head: CommandHead, raw: &[u8]) {
-        entry::put_command(self.items(), head, raw);
         self.wants_v2 |= commands::depends_on_semantics(raw);
+        self.put_command(head, raw);
+    }
+
+    fn put_command(&mut self, head: CommandHead, raw: &[u8]) {
+        entry::put_command(self.items(), head, raw);
         self.item_count += 1;
         self.ops.push(Op::Item);
     }
@@ -314,6 +327,7 @@ impl Staged {
         (self.kind, self.is_tracked, self.has_steps) = (EntryKind::Commands, false, false);
         (self.has_scripts, self.has_users, self.wants_v2, self.has_requests) = (false, false, false, false);
         // Shrink the buffers, so that one huge command does not pin memory for the life of the connection.
+        self.plain_count = 0;
         self.items.shrink_to(BATCH_BYTES_MAX);
         self.reads.shrink_to(BATCH_BYTES_MAX);
     }

@@ -20,8 +20,8 @@ use crate::spec::{Arity::*, ChangedFields, Flags, KeySpecFlags, Keys, Propagatio
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
     Spec::write("HSET",         AtLeast(4), Keys::One(1), hset,         "Sets fields of a hash.").fast().denyoom().converts().cheap().verbatim(),
-    Spec::write("HMSET",        AtLeast(4), Keys::One(1), hmset,        "Sets fields of a hash; HSET says how many are new.").fast().denyoom().converts().verbatim(),
-    Spec::write("HSETNX",       Exactly(4), Keys::One(1), hsetnx,       "Sets a field of a hash unless it is there.").fast().denyoom().uses(&[KeySpecFlags::ADD]).converts().verbatim(),
+    Spec::write("HMSET",        AtLeast(4), Keys::One(1), hmset,        "Sets fields of a hash; HSET says how many are new.").fast().denyoom().converts().verbatim().cheap(),
+    Spec::write("HSETNX",       Exactly(4), Keys::One(1), hsetnx,       "Sets a field of a hash unless it is there.").fast().denyoom().uses(&[KeySpecFlags::ADD]).converts().verbatim().cheap(),
     Spec::read ("HGET",         Exactly(3), Keys::One(1), hget,         "Returns the value of a field of a hash.").fast(),
     Spec::read ("HMGET",        AtLeast(3), Keys::One(1), hmget,        "Returns the values of some fields of a hash.").fast(),
     Spec::read ("HGETALL",      Exactly(2), Keys::One(1), hgetall,      "Returns all fields of a hash with their values.").tips(&["nondeterministic_output_order"]),

@@ -11,6 +11,7 @@ use resp::Reply;
 
 use crate::args::Args;
 use crate::blocking::{TimeoutPosition, Waits};
+use crate::cost;
 use crate::data::pops::Pops;
 use crate::error::{CommandError, CommandResult};
 use crate::growth_rules::TAKES_ELEMENTS;
@@ -28,13 +29,13 @@ const fn waits(position: isize) -> Waits {
 pub(crate) const COMMANDS: &[Spec] = &[
     Spec::write("LPUSH",     AtLeast(3), Keys::One(1), lpush,     "Adds elements in front of a list.").fast().denyoom().uses(&[KeySpecFlags::ADD]).flags(Flags::PUSHES_ARGUMENTS).cheap().verbatim(),
     Spec::write("RPUSH",     AtLeast(3), Keys::One(1), rpush,     "Adds elements at the end of a list.").fast().denyoom().uses(&[KeySpecFlags::ADD]).flags(Flags::PUSHES_ARGUMENTS).cheap().verbatim(),
-    Spec::write("LPUSHX",    AtLeast(3), Keys::One(1), lpushx,    "Adds elements in front of a list that is there.").fast().denyoom().uses(&[KeySpecFlags::ADD]).verbatim(),
-    Spec::write("RPUSHX",    AtLeast(3), Keys::One(1), rpushx,    "Adds elements at the end of a list that is there.").fast().denyoom().uses(&[KeySpecFlags::ADD]).verbatim(),
-    Spec::write("LPOP",      AtLeast(2), Keys::One(1), lpop,      "Removes and returns the first elements of a list.").fast().uses(&[KeySpecFlags::TAKE]).flags(Flags::POPS_COUNT).verbatim(),
-    Spec::write("RPOP",      AtLeast(2), Keys::One(1), rpop,      "Removes and returns the last elements of a list.").fast().uses(&[KeySpecFlags::TAKE]).flags(Flags::POPS_COUNT).verbatim(),
+    Spec::write("LPUSHX",    AtLeast(3), Keys::One(1), lpushx,    "Adds elements in front of a list that is there.").fast().denyoom().uses(&[KeySpecFlags::ADD]).verbatim().cheap(),
+    Spec::write("RPUSHX",    AtLeast(3), Keys::One(1), rpushx,    "Adds elements at the end of a list that is there.").fast().denyoom().uses(&[KeySpecFlags::ADD]).verbatim().cheap(),
+    Spec::write("LPOP",      AtLeast(2), Keys::One(1), lpop,      "Removes and returns the first elements of a list.").fast().uses(&[KeySpecFlags::TAKE]).flags(Flags::POPS_COUNT).verbatim().costs(cost::of_pop),
+    Spec::write("RPOP",      AtLeast(2), Keys::One(1), rpop,      "Removes and returns the last elements of a list.").fast().uses(&[KeySpecFlags::TAKE]).flags(Flags::POPS_COUNT).verbatim().costs(cost::of_pop),
     Spec::write("LMPOP",     AtLeast(4), COUNTED,      lmpop,     "Removes and returns elements of the first list that is there.").uses(&[KeySpecFlags::TAKE]).across_shards(AcrossShards::FirstPop).flags(Flags::POPS_COUNT).propagated(Propagation::Popped("LPOP", Some(("RIGHT", "RPOP")))),
-    Spec::write("BLPOP",     AtLeast(3), ALL_BUT_LAST, waiting::blpop, "LPOP of the first list that is there; waits for one.").waits(waits(-1)).uses(&[KeySpecFlags::TAKE]).across_shards(AcrossShards::FirstPop).propagated(Propagation::Popped("LPOP", None)),
-    Spec::write("BRPOP",     AtLeast(3), ALL_BUT_LAST, waiting::brpop, "RPOP of the first list that is there; waits for one.").waits(waits(-1)).uses(&[KeySpecFlags::TAKE]).across_shards(AcrossShards::FirstPop).propagated(Propagation::Popped("RPOP", None)),
+    Spec::write("BLPOP",     AtLeast(3), ALL_BUT_LAST, waiting::blpop, "LPOP of the first list that is there; waits for one.").waits(waits(-1)).uses(&[KeySpecFlags::TAKE]).across_shards(AcrossShards::FirstPop).propagated(Propagation::Popped("LPOP", None)).pops_one(),
+    Spec::write("BRPOP",     AtLeast(3), ALL_BUT_LAST, waiting::brpop, "RPOP of the first list that is there; waits for one.").waits(waits(-1)).uses(&[KeySpecFlags::TAKE]).across_shards(AcrossShards::FirstPop).propagated(Propagation::Popped("RPOP", None)).pops_one(),
     Spec::write("BLMPOP",    AtLeast(5), Keys::Counted { count: 2, also: None }, waiting::blmpop, "As LMPOP; waits for a list.").waits(waits(1)).uses(&[KeySpecFlags::TAKE]).across_shards(AcrossShards::FirstPop).flags(Flags::POPS_COUNT).propagated(Propagation::Popped("LPOP", Some(("RIGHT", "RPOP")))),
     Spec::read ("LLEN",      Exactly(2), Keys::One(1), llen,      "Returns the length of a list.").fast().uses(&[KeySpecFlags::INSPECT]),
     Spec::read ("LINDEX",    Exactly(3), Keys::One(1), lindex,    "Returns an element of a list by its index."),
@@ -42,16 +43,16 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("LPOS",      AtLeast(3), Keys::One(1), lpos,      "Returns the indexes of equal elements of a list."),
     Spec::write("LSET",      Exactly(4), Keys::One(1), lset,      "Replaces an element of a list.").denyoom().verbatim(),
     Spec::write("LINSERT",   Exactly(5), Keys::One(1), linsert,   "Adds an element beside another one of a list.").denyoom().uses(&[KeySpecFlags::ADD]).scans_value().verbatim(),
-    Spec::write("LREM",      Exactly(4), Keys::One(1), lrem,      "Removes equal elements from a list.").uses(&[KeySpecFlags::DISCARD]).scans_value().verbatim(),
-    Spec::write("LTRIM",     Exactly(4), Keys::One(1), ltrim,     "Removes what lies outside of a range of a list.").uses(&[KeySpecFlags::DISCARD]).verbatim(),
+    Spec::write("LREM",      Exactly(4), Keys::One(1), lrem,      "Removes equal elements from a list.").uses(&[KeySpecFlags::DISCARD]).scans_value().verbatim().linear(),
+    Spec::write("LTRIM",     Exactly(4), Keys::One(1), ltrim,     "Removes what lies outside of a range of a list.").uses(&[KeySpecFlags::DISCARD]).verbatim().linear(),
     // From the documentation of Redis 8.10: redis.io/docs/latest/commands/lmovem.
     Spec::write("LMOVEM",    AtLeast(5), TWO,          lmovem,    "Moves elements from an end of one list to an end of another.").denyoom().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).grows(TAKES_ELEMENTS).across_shards(AcrossShards::ListMove),
-    Spec::write("LMOVE",     Exactly(5), TWO,          lmove,     "Moves an element from an end of one list to an end of another.").denyoom().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).across_shards(AcrossShards::ListMove).verbatim(),
-    Spec::write("RPOPLPUSH", Exactly(3), TWO,          rpoplpush, "Moves the last element of one list to the front of another.").denyoom().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).across_shards(AcrossShards::ListMove).verbatim(),
+    Spec::write("LMOVE",     Exactly(5), TWO,          lmove,     "Moves an element from an end of one list to an end of another.").denyoom().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).across_shards(AcrossShards::ListMove).verbatim().pops_one(),
+    Spec::write("RPOPLPUSH", Exactly(3), TWO,          rpoplpush, "Moves the last element of one list to the front of another.").denyoom().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).across_shards(AcrossShards::ListMove).verbatim().pops_one(),
     // From the documentation of Redis 8.10: redis.io/docs/latest/commands/blmovem.
     Spec::write("BLMOVEM",   AtLeast(6), TWO,          waiting::blmovem, "As LMOVEM; waits for the elements.").denyoom().waits(Waits { has_reply: Some(waiting::has_enough), ..waits(5) }).uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).grows(TAKES_ELEMENTS).across_shards(AcrossShards::ListMove),
-    Spec::write("BLMOVE",    Exactly(6), TWO,          waiting::blmove, "As LMOVE; waits for an element.").denyoom().waits(waits(5)).uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).across_shards(AcrossShards::ListMove).propagated(Propagation::Renamed("LMOVE", 5)),
-    Spec::write("BRPOPLPUSH", Exactly(4), TWO,         waiting::brpoplpush, "As RPOPLPUSH; waits for an element.").denyoom().waits(waits(3)).uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).across_shards(AcrossShards::ListMove).propagated(Propagation::Renamed("RPOPLPUSH", 3)),
+    Spec::write("BLMOVE",    Exactly(6), TWO,          waiting::blmove, "As LMOVE; waits for an element.").denyoom().waits(waits(5)).uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).across_shards(AcrossShards::ListMove).propagated(Propagation::Renamed("LMOVE", 5)).pops_one(),
+    Spec::write("BRPOPLPUSH", Exactly(4), TWO,         waiting::brpoplpush, "As RPOPLPUSH; waits for an element.").denyoom().waits(waits(3)).uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).across_shards(AcrossShards::ListMove).propagated(Propagation::Renamed("RPOPLPUSH", 3)).pops_one(),
 ];
 
 /// Resolves an index, which may count from the end. `None`: the index is out of range.

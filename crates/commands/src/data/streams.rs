@@ -17,6 +17,7 @@ use resp::Reply;
 
 use crate::args::Args;
 use crate::blocking::{TimeoutPosition, Waits};
+use crate::cost;
 use crate::error::{CommandError, CommandResult, StreamError};
 use crate::growth_rules::TAKES_ELEMENTS;
 use crate::spec::{AcrossShards, Arity::*, Flags, KeySpecFlags, Keys, Propagation, Spec, StreamChange};
@@ -39,7 +40,7 @@ const HELP: Flags = Flags::LOADING.with(Flags::STALE);
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::write("XADD",       AtLeast(5), Keys::One(1), xadd,       "Adds a stream entry. Creates the stream.").fast().denyoom().tips(NONDETERMINISTIC).flags(Flags::PUSHES_ARGUMENTS).propagated(Propagation::Stream(StreamChange::Add)),
+    Spec::write("XADD",       AtLeast(5), Keys::One(1), xadd,       "Adds a stream entry. Creates the stream.").fast().denyoom().tips(NONDETERMINISTIC).flags(Flags::PUSHES_ARGUMENTS).propagated(Propagation::Stream(StreamChange::Add)).costs(cost::of_stream_add),
     Spec::write("XTRIM",      AtLeast(4), Keys::One(1), xtrim,      "Removes stream entries from the front of a stream.").uses(&[KeySpecFlags::DISCARD]).tips(NONDETERMINISTIC).propagated(Propagation::Stream(StreamChange::Trim)),
     Spec::write("XDEL",       AtLeast(3), Keys::One(1), xdel,       "Removes stream entries and returns how many they were.").fast().uses(&[KeySpecFlags::DISCARD]).verbatim(),
     Spec::write("XDELEX",     AtLeast(5), Keys::One(1), xdelex,     "Removes stream entries as far as no group needs them.").fast().uses(&[KeySpecFlags::DISCARD]),
@@ -52,7 +53,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("XREVRANGE",  AtLeast(4), Keys::One(1), xrevrange,  "Returns the stream entries between two ids, the last one first."),
     Spec::read ("XREAD",      AtLeast(4), READ,         xread,      "Returns the stream entries of several streams behind an id of each.").waits(WAITS).across_shards(AcrossShards::StreamRead),
     Spec::write("XREADGROUP", AtLeast(7), READ_GROUP,   xreadgroup, "Gives new or pending stream entries to a consumer of a group.").waits(Waits { has_reply: Some(read::has_reply), ..WAITS }).uses(&[KeySpecFlags::READ]).grows(read::GROWTH).across_shards(AcrossShards::StreamRead).flags(Flags::LIMITS_WORK).propagated(Propagation::Stream(StreamChange::ReadGroup)),
-    Spec::write("XACK",       AtLeast(4), Keys::One(1), xack,       "Acknowledges stream entries and returns how many were pending.").fast().verbatim(),
+    Spec::write("XACK",       AtLeast(4), Keys::One(1), xack,       "Acknowledges stream entries and returns how many were pending.").fast().verbatim().cheap(),
     Spec::write("XNACK",      AtLeast(7), Keys::One(1), xnack,      "Releases pending stream entries, for others to claim at once.").fast().grows_slightly(),
     Spec::read ("XPENDING",   AtLeast(3), Keys::One(1), xpending,   "Returns what a group was given and has not acknowledged.").tips(NONDETERMINISTIC),
     Spec::write("XCLAIM",     AtLeast(6), Keys::One(1), xclaim,     "Gives pending stream entries to another consumer.").fast().tips(NONDETERMINISTIC).grows_slightly().propagated(Propagation::Stream(StreamChange::Claim)),

@@ -72,6 +72,21 @@ impl Keyspace {
         count
     }
 
+    /// Whether only keys expire until `now_ms`, no hash fields, and `accepts` is true for the database and the name of each.
+    pub fn expires_only(&self, now_ms: u64, mut accepts: impl FnMut(usize, &[u8]) -> bool) -> bool {
+        let mut accepts_hash = |database, slot, hash| {
+            let slot = Slot::new(slot).expect("the expiry index has only valid slots");
+            let part =
+                self.part(KeyLocation { database, slot, hash }).expect("an indexed expiry time belongs to a key");
+            part.with_hash(self.settings().hash_key, slot, hash).all(|record| accepts(database, record.key))
+        };
+        self.next_expiring(|database| &database.field_expiries).is_none_or(|(at_ms, _)| at_ms > now_ms)
+            && self.databases.iter().enumerate().all(|(database, found)| {
+                let entries = found.iter().flat_map(|found| self.pinned.unpinned(&found.expiries));
+                entries.take_while(|entry| entry.0 <= now_ms).all(|(_, slot, hash)| accepts_hash(database, slot, hash))
+            })
+    }
+
     /// On a fresh [`Self::copy_to_read`] of `original`: removes the keys that [`Self::remove_expired`] would remove
     /// from the original at this copy's clock. Expired fields stay.
     pub fn remove_expired_keys_like(&mut self, original: &Self, count_max: usize) {

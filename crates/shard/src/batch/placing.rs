@@ -19,7 +19,7 @@ use super::Batch;
 use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId, UNSEEN_ELEMENT_BYTES};
 use crate::entry::{self, CommandHead, EntryKind, Reader};
 use crate::exactly_once::RequestTag;
-use crate::op::{BATCH_BYTES_MAX, Op, slot_of_item};
+use crate::op::{BATCH_BYTES_MAX, Op, WIDE_BATCH_BYTES_MAX, slot_of_item};
 use crate::refusals::NODE_OOM;
 
 /// The most blocked commands that are inserted after one command or transaction.
@@ -28,7 +28,7 @@ const PLACED_MAX: usize = 1024;
 const ESTIMATED_MAX: usize = 64;
 /// A batch above this size is not re-encoded to insert blocked commands, because that would delay the sealer. If it has
 /// only one command or transaction, blocked commands are appended instead.
-const REWRITTEN_BYTES_MAX: usize = 4 * BATCH_BYTES_MAX;
+const REWRITTEN_BYTES_MAX: usize = 2 * WIDE_BATCH_BYTES_MAX;
 /// The single command or transaction of a large batch is scanned for keys only if it has at most this many arguments.
 /// Scanning more would take too long.
 const SCANNED_ARGUMENTS_MAX: usize = 1 << 16;
@@ -79,7 +79,10 @@ impl Batch {
         let mut reader = Reader::of_items(self.payload.get(entry::HEADER_BYTES..).unwrap_or_default(), &mut ranges);
         let is_large = self.payload.len() > REWRITTEN_BYTES_MAX;
         let is_simple = || reader.has_at_most(SCANNED_ARGUMENTS_MAX);
-        if self.kind != EntryKind::Commands || is_large && !(self.items == 1 && is_simple()) {
+        if self.is_plain && due.is_empty()
+            || self.kind != EntryKind::Commands
+            || is_large && !(self.items == 1 && is_simple())
+        {
             return due;
         }
         let element_bytes = blocked.relayed_element_bytes;

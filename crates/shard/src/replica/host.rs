@@ -8,7 +8,7 @@ use raft::{Clock, GroupId, Member};
 use crate::replica::Replica;
 
 /// The services that a node provides to its replicas: clocks, randomness, disk space and settings.
-pub trait ReplicaHost: 'static {
+pub trait ReplicaHost: Send + Sync + 'static {
     /// The type of the clock.
     type Clock: Clock;
     /// The node's clocks.

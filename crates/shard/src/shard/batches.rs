@@ -42,6 +42,18 @@ impl Batches {
         }
     }
 
+    /// Wakes the sealer if the open batch needs it.
+    pub fn maybe_wake_sealer(&self) {
+        let open = self.open.lock();
+        // While nothing is in flight, the sealer rarely wakes up by itself. So wake it even while sealing is paused,
+        // because it must be able to time the commands out.
+        let is_due = open.is_due() || open.unanswered == 0 && !open.batch.is_empty();
+        drop(open);
+        if is_due {
+            self.due.notify_one();
+        }
+    }
+
     /// Records that a batch takes effect. Stops the process if that is out of order.
     pub(super) fn record_effect(&self, ordinal: u64) {
         let last = self.took_effect.swap(ordinal, Ordering::Relaxed);

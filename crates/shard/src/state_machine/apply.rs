@@ -240,6 +240,7 @@ impl Apply {
         let due = if turn.ready.is_empty() { Vec::new() } else { shard.ready(&turn.ready, &turn.data) };
         let report = turn.reporting.finish();
         turn.finish_feed(self.applied_index);
+        turn.free_discarded();
         let index_growth_bytes = index_room_bytes.saturating_sub(turn.data.index_room_bytes());
         drop(turn);
         shard.limits.headroom.record_index_growth(index_growth_bytes as u64);

@@ -1,7 +1,7 @@
 //! The background work of search indexes, which the apply thread does between its jobs.
 //!
 //! A step reads under the read lock, and takes the write lock only for its short change. No entry is applied in between:
-//! this thread is the only one that applies entries while there are indexes.
+//! this thread is the only one that applies entries while there is such work.
 //!
 //! The work pauses while the node has no memory for it. An index that is not complete then answers no query.
 

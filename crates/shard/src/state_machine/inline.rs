@@ -4,22 +4,18 @@
 //! reader may hold. Whenever that is not certain, the entries go to the apply thread. Both threads run the same code on
 //! the same state, so the choice cannot change a result.
 
+mod budget;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raft::CommittedEntry;
-use resp::{ArgumentRanges, Arguments};
+use search::IndexWork;
 
+use self::budget::Budget;
 use super::{Apply, Turn};
-use crate::changes::Interest;
-use crate::entry::effects::Effect;
-use crate::entry::{EntryKind, Item, Reader};
 use crate::shard::{BatchOwner, Evaluated};
-
-/// The most bytes of entries that are applied at once on the Raft thread. Larger batches come from many clients, who
-/// share the wake-ups, and who gain from a second core.
-const INLINE_BYTES_MAX: usize = 1024;
 
 /// The limits of a [`QuickEntry`]: its length, the time that its evaluation took, and the data that it removes.
 const QUICK_BYTES_MAX: usize = 8 << 10;
@@ -53,37 +49,32 @@ pub(super) struct IdleApply(pub(super) Mutex<Option<Box<Apply>>>);
 impl IdleApply {
     /// Applies the entries on this thread if that is quick. Otherwise returns them.
     pub(super) fn try_apply(&self, mut entries: Entries) -> Result<(), Entries> {
-        let bytes: usize = entries.iter().filter_map(|entry| entry.payload.as_ref()).map(Bytes::len).sum();
-        let mut idle = (bytes <= QUICK_BYTES_MAX).then(|| self.0.lock());
-        let Some(apply) = idle.as_mut().and_then(|idle| idle.as_mut()) else { return Err(entries) };
-        let is_quick = apply.quick_entry.is(&entries);
-        if bytes > INLINE_BYTES_MAX && !is_quick {
-            return Err(entries);
-        }
+        let mut idle = self.0.lock();
+        let Some(apply) = idle.as_mut() else { return Err(entries) };
         let (shard, clock, reclaim) = (Arc::clone(&apply.shard), apply.clock.clone(), apply.reclaim.clone());
-        // Blocked commands, notifications, evictions and a full queue of large values all add work without a bound.
-        if shard.blocked.is_any()
-            || shard.interest() != Interest::default()
-            || shard.limits.memory.is_limited()
+        // Invalidations, evictions and a full queue of large values all add work without a bound.
+        if shard.interest().keys
+            || shard.limits.memory.wants_eviction()
             || !reclaim.is_idle()
             || shard.stats.node.memory.is_short_for_views()
         {
             return Err(entries);
         }
         shard.adopt_orphans(&mut entries);
-        let next_expiry_ms = shard.applied.next_expiry_ms().min(shard.reply_table.lock().next_expiry_ms());
+        let Some(data) = shard.data.blocking().try_write().filter(|data| !IndexWork::is_pending(data)) else {
+            return Err(entries);
+        };
+        let mut budget = Budget::new(&shard, &data, apply.quick_entry.is(&entries));
         let is_cheap = |entry: &CommittedEntry<BatchOwner>| {
             entry.owner.as_ref().is_none_or(|owner| owner.with_batch(|batch| batch.has_unlogged_work()) != Some(true))
                 && entry
                     .payload
                     .as_ref()
-                    .is_none_or(|payload| is_cheap(payload, is_quick, next_expiry_ms, &mut apply.ranges))
+                    .is_none_or(|payload| budget.spend_on_entry(payload, &mut apply.ranges).is_some())
         };
-        let data = entries.iter().all(is_cheap).then(|| shard.data.blocking().try_write()).flatten();
-        // Indexing a key may be slow, and leaves background work for the apply thread.
-        let Some(data) = data.filter(|data| !data.has_indexes()) else {
+        if !entries.iter().all(is_cheap) {
             return Err(entries);
-        };
+        }
         let hooks = Arc::clone(&apply.hooks);
         let mut turn = Turn::with_lock(&shard, data, &clock, &reclaim, &hooks);
         turn.keeps_lock = true;
@@ -91,39 +82,6 @@ impl IdleApply {
         shard.data.wake_readers();
         Ok(())
     }
-}
-
-/// Whether an entry has only cheap commands, and comes before the next expiry of a key, a field or a proxy's session.
-fn is_cheap(payload: &[u8], is_quick: bool, next_expiry_ms: u64, ranges: &mut ArgumentRanges) -> bool {
-    let Ok((header, mut reader)) = Reader::open(payload, ranges) else { return false };
-    let has_cheap_kind = match header.kind {
-        EntryKind::Evaluated => {
-            matches!(reader.take_part(), Ok((0, effects)) if is_quick || are_effects_cheap(effects))
-        }
-        kind => kind == EntryKind::Commands,
-    };
-    let mut is_next_cheap = || match reader.item() {
-        Ok(Item::Command) => reader.command().is_ok_and(|(_, command)| is_cheap_command(command)),
-        item => matches!(item, Ok(Item::Evaluated { .. })),
-    };
-    has_cheap_kind && header.now_ms < next_expiry_ms && (0..header.items).all(|_| is_next_cheap())
-}
-
-fn are_effects_cheap(effects: &[u8]) -> bool {
-    let mut ranges = ArgumentRanges::default();
-    let mut reader = Reader::of_items(effects, &mut ranges);
-    while !reader.rest().is_empty() {
-        match reader.effect() {
-            Ok(Effect::Command(command)) if !is_cheap_command(command.arguments) => return false,
-            Ok(_) => (),
-            Err(_) => return false,
-        }
-    }
-    true
-}
-
-fn is_cheap_command(command: Arguments<'_>) -> bool {
-    commands::lookup(command.name()).is_some_and(|spec| (spec.is_cheap)(command))
 }
 
 #[cfg(test)]
@@ -134,7 +92,7 @@ mod tests {
     use raft::{LogId, StateMachine as _};
 
     use super::*;
-    use crate::entry::{self, ALL_DATABASES, CommandHead, Header};
+    use crate::entry::{self, ALL_DATABASES, CommandHead, EntryKind, Header};
     use crate::fence::Fence;
     use crate::inbox::Inbox;
     use crate::shard::Shard;
@@ -190,8 +148,9 @@ mod tests {
         let is_inline = |sequence, line: &str| inline.try_apply(entry(sequence, line)).is_ok();
         let test = async {
             assert!(is_inline(0, "set a 1 nx EX 10") && is_inline(1, "HSET b f v"));
-            let long = format!("SET c {}", "v".repeat(INLINE_BYTES_MAX));
-            for line in ["SET a 2 GET", "SET a 2 IFDEQ 0", "LPOP c 1000000", "FLUSHALL", &long] {
+            let long = format!("SET c {}", "v".repeat(1 << 20));
+            let many = format!("DEL{}", " c".repeat(budget::STEPS_MAX));
+            for line in ["SUNIONSTORE c d e", "FLUSHALL", &long, &many] {
                 assert!(!is_inline(2, line), "{line}");
             }
             {
@@ -202,8 +161,15 @@ mod tests {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 assert!(!is_inline(2, "INCR c"), "the apply thread is busy");
             });
-            machine.apply(entry(2, "APPEND c v")).await;
-            assert!(is_inline(3, "INCR d") && !is_inline(10, "INCR d"), "a key expires at second 10");
+            machine.apply(entry(2, &long)).await;
+            machine.apply(entry(3, &format!("RPUSH list a {} z", "v".repeat(1 << 20)))).await;
+            for line in ["SET c 2 GET", "GETDEL c", "LPOP list 2", "LREM list 0 a"] {
+                assert!(!is_inline(4, line), "{line}");
+            }
+            assert!(is_inline(4, "GETEX a") && is_inline(5, "LPOP list") && !is_inline(6, "LPOP list"));
+            machine.apply(entry(6, "HEXPIRE b 5 FIELDS 1 f")).await;
+            assert!((7..=10).all(|second| is_inline(second, "INCR d")), "a key expires at second 10");
+            assert!(!is_inline(11, "INCR d"), "a field expires at second 11");
             assert_eq!(shard.data.blocking().read().key_count(0), 4);
         };
         tokio::select! {

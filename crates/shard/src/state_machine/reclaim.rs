@@ -38,7 +38,7 @@ impl Drop for Pending {
 impl Reclaim {
     /// Whether no value waits to be freed.
     pub(super) fn is_idle(&self) -> bool {
-        self.queue.capacity() == self.queue.max_capacity()
+        self.queue.capacity() == self.queue.max_capacity() && self.pending_bytes.load(Ordering::Relaxed) == 0
     }
 
     /// As [`Self::free`], but frees the values at once if earlier ones take too much of the headroom.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use commands::{FeedMark, NOT_SERVED, Spec};
-use keyspace::{Context, Keyspace, Semantics};
+use keyspace::{Collection, Context, Keyspace, Semantics};
 use parking_lot::RwLockWriteGuard;
 use raft::{Clock, DynClock};
 use resp::{Arguments, Reply};
@@ -45,6 +45,8 @@ pub(super) struct Turn<'a> {
     since_ns: u64,
     /// Readers do not get the lock in between, because this thread must not wait for a slow one.
     pub(super) keeps_lock: bool,
+    /// With `keeps_lock`: the large values to free. They go to their thread together, so that its queue cannot fill.
+    discarded: Vec<Collection>,
     /// The client of the running command, if it gets a reply.
     pub(super) client: Option<u64>,
     /// The running command comes from a backend connection of the proxy.
@@ -96,6 +98,7 @@ impl<'a> Turn<'a> {
             commands: 0,
             since_ns: clock.monotonic_ns(),
             keeps_lock: false,
+            discarded: Vec::new(),
             client: None,
             is_backend: false,
             no_touch: false,
@@ -183,11 +186,21 @@ impl<'a> Turn<'a> {
             }
             self.record_touched(&mut effects);
         }
+        if self.keeps_lock {
+            self.discarded.append(&mut effects.discarded);
+        }
         if !effects.discarded.is_empty() || !effects.flushed.is_empty() || !effects.indexes.is_empty() {
             let flushed: usize = effects.flushed.iter().map(|database| database.key_count()).sum();
             let bytes = effects.discarded.iter().map(|value| value.allocated_bytes() as u64).sum();
             let objects = effects.discarded.len() + flushed;
             self.reclaim.free_values(objects, bytes, (effects.discarded, effects.flushed, effects.indexes));
+        }
+    }
+
+    pub(super) fn free_discarded(&mut self) {
+        if !self.discarded.is_empty() {
+            let bytes = self.discarded.iter().map(|value| value.allocated_bytes() as u64).sum();
+            self.reclaim.free_values(self.discarded.len(), bytes, std::mem::take(&mut self.discarded));
         }
     }
 

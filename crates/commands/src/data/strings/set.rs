@@ -6,6 +6,7 @@ use resp::{Arguments, Reply};
 use super::comparison::Comparison;
 use super::write_string;
 use crate::args::Args;
+use crate::cost::Cost;
 use crate::data::keys::expiry_time::{Unit, expiry_of};
 use crate::error::{CommandError, CommandResult};
 use crate::spec::KeySpecFlags;
@@ -273,9 +274,10 @@ pub(super) fn getex(
     Ok(())
 }
 
-/// Whether a call of SET has only options that do not read the old value.
-pub(super) fn ignores_old_value(arguments: Arguments<'_>) -> bool {
+/// Some options read the old value.
+pub(super) fn cost(arguments: Arguments<'_>) -> Cost {
     const OPTIONS: [&[u8]; 7] = [b"NX", b"XX", b"EX", b"PX", b"EXAT", b"PXAT", b"KEEPTTL"];
     let is_option = |word: &[u8]| OPTIONS.iter().any(|option| option.eq_ignore_ascii_case(word));
-    arguments.iter().skip(3).all(|word| is_option(word) || word.iter().all(u8::is_ascii_digit))
+    let ignores_old_value = arguments.iter().skip(3).all(|word| is_option(word) || word.iter().all(u8::is_ascii_digit));
+    if ignores_old_value { Cost::Arguments } else { Cost::Values }
 }
