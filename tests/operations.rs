@@ -12,5 +12,6 @@ mod memory;
 pub(crate) mod metrics;
 mod misplaced_data;
 mod next_start;
+mod run_to_completion;
 mod slow_commands;
 mod startup;

@@ -305,6 +305,11 @@ pub(crate) fn command(program: &str, port: u16, directory: &Directory, arguments
         UNDER_ADDRESS_LIMIT => under("-v 786432"),
         _ => outside_program(program),
     };
+    let sets_threads = || fs::read_to_string(directory.join(FILE)).is_ok_and(|text| text.contains("io-threads"));
+    if program == CAIRN && !sets_threads() {
+        // On a small machine all clients of a test would share one thread.
+        command.env("CAIRN_IO_THREADS", "2");
+    }
     if program == POWER_CUT {
         const { assert!(cfg!(debug_assertions), "only a build with debug assertions can lose what was not synced") };
         command.env("CAIRN_TEST_POWER_CUT", "1");

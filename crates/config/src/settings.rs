@@ -467,13 +467,18 @@ impl Settings {
     /// How many threads serve connections on a machine with this many cores.
     ///
     /// Reads scale with these threads, but each of them has to be woken for the replies to each log entry. The default
-    /// leaves half of the cores to Raft, apply and the log. Two cores get two threads, because one thread saves a tenth
-    /// of the CPU time but is much slower for pipelined reads and Pub/Sub.
+    /// leaves half of the cores to Raft, apply and the log. Two cores get two threads, for many subscribers.
     pub fn io_threads_on(&self, cores: usize) -> usize {
         match self.io_threads {
             0 => (cores / 2).clamp(2, DEFAULT_IO_THREADS_MAX).min(cores),
             configured => configured as usize,
         }
+    }
+
+    /// How many connections stay on one I/O thread. With few cores, a second thread would halve the size of entries and compete
+    /// with the log and apply.
+    pub const fn packed_connections_on(&self, cores: usize) -> usize {
+        if self.io_threads == 0 && cores < 4 { 64 } else { 0 }
     }
 
     /// Checks the rules that involve several directives. An error names the directive to change, and why.

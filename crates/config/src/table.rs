@@ -320,7 +320,8 @@ pub const PARAMS: &[Param] = &[
         DirectiveScope::Node,
         integer(0, 128, |s| s.io_threads.into(), |s, v| s.io_threads = v as u32),
         "0",
-        "Number of threads that serve connections; 0 means half of the cores, from 2 to 8.",
+        "Number of threads that serve connections; 0 means half of the cores, from 2 to 8. With fewer than \
+         four cores, 0 keeps the first 64 connections on one thread.",
     )
     .fixed(),
     Param::new(

@@ -1,6 +1,6 @@
 //! A connection of a client: reads bytes, runs commands and writes replies, in order, from accept to close.
 //!
-//! Reads run on the connection's own task. Writes are staged and added to the shard's open batch once per socket read.
+//! Reads run on the connection's own task. Writes are staged and added to the shard's open batch when the socket has no more.
 //! The connection waits for their replies before it reads more, so replies keep their order without bookkeeping. The
 //! connection continues to read from a client that does not read its replies (`transfer`).
 //!
@@ -37,6 +37,7 @@ use shard::{Claim, IoCounters, Replica, Route, TOO_LARGE, Tally};
 use tokio::time::Instant;
 
 use crate::client::mailbox::{Mailbox, Mailboxes};
+use crate::group_commit::GroupCommit;
 use crate::service::Service;
 use crate::session::{Barrier, Exchange, Next, ReadAccess, Session, audit_failed_connect, publish_timeout};
 use output_buffer::OutputBuffer;
@@ -64,6 +65,7 @@ const START_POLL_EVERY: Duration = Duration::from_millis(10);
 pub(crate) struct Io {
     pub(crate) number: u16,
     pub(crate) mailboxes: Mailboxes,
+    pub(crate) group_commit: Rc<GroupCommit>,
     pub(crate) node: Arc<Service>,
     pub(crate) tally: Arc<Tally>,
 }
@@ -177,7 +179,7 @@ impl Connection {
                 break;
             }
             // Flush BEFORE the next command runs: the commands behind an unavailable one must not run.
-            let next = if self.may_disconnect { Next::Flush } else { self.advance() };
+            let next = if self.may_disconnect { Next::Flush } else { self.advance(stream) };
             match next {
                 Next::Command => unreachable!("`advance` continues with the next command by itself"),
                 Next::Input => {
@@ -243,7 +245,7 @@ impl Connection {
     }
 
     /// Runs the complete commands of the input until one of them needs something to be awaited.
-    fn advance(&mut self) -> Next {
+    fn advance(&mut self, stream: &mut DynStream) -> Next {
         if self.session.client.is_backend() {
             self.session.apply_client_context(&mut self.exchange);
         }
@@ -275,6 +277,11 @@ impl Connection {
             }
             let consumed = match self.decode() {
                 Ok(consumed) => consumed,
+                Err(Next::Input) if self.may_read_ahead() => {
+                    reading.release();
+                    fetched_until = 0;
+                    if self.try_read(stream) { continue } else { break Next::Input }
+                }
                 Err(next) => break next,
             };
             let arguments = self.decoder.arguments(&self.input[self.consumed..]);
@@ -289,6 +296,9 @@ impl Connection {
             }
         };
         drop(reading);
+        if self.exchange.staged.is_empty() && self.exchange.commands > 0 {
+            self.io.group_commit.record_read(self.route.client);
+        }
         // Replies that arrive later are limited where they are built.
         self.exchange.reply.set_limit(usize::MAX);
         self.claim.take_if(|_| !matches!(next, Next::Locked(_) | Next::ReadBarrier));

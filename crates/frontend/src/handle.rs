@@ -39,6 +39,7 @@ use crate::peers::Responder;
 use crate::persistence::progress::Loading;
 use crate::persistence::save_status::SaveState;
 use crate::persistence::state::PersistenceState;
+use crate::placement::Placement;
 use crate::proxy_host::NodeClients;
 use crate::pubsub::SubscriberIndex;
 use crate::queries::NodeQueries;
@@ -191,7 +192,7 @@ fn connect_backend(service: &Arc<Service>, io: &Arc<[mpsc::Sender<Accepted>]>) {
         let (limit, now_ms) = (service.config.current().maxclients as usize, service.clock.wall_ms());
         let client = service.clients.admit_backend(run.address.clone(), now_ms, limit, run.client_context.clone())?;
         let (ours, theirs) = tokio::io::duplex(PIPE_BYTES);
-        let io = io[usize::try_from(run.number % io.len() as u64).unwrap_or(0)].upgrade();
+        let io = io[thread_for(&service, run.number)].upgrade();
         let accepted = Accepted { socket: Box::new(theirs), client: Arc::clone(&client) };
         if io.is_none_or(|io| io.try_send(accepted).is_err()) {
             service.clients.remove(client.id);
@@ -200,6 +201,12 @@ fn connect_backend(service: &Arc<Service>, io: &Arc<[mpsc::Sender<Accepted>]>) {
         Some((ours, client as Arc<dyn BackendClient>))
     });
     service.backend.connect(&service.control, open);
+}
+
+/// The I/O thread for a connection that the registry has admitted.
+fn thread_for(service: &Service, number: u64) -> usize {
+    let connection_count = service.clients.len().max(service.clients.backend_connection_count());
+    service.placement.thread_for(number, connection_count, service.clock.monotonic_ns())
 }
 
 /// The handle of a running frontend. Cheap to clone.
@@ -248,6 +255,7 @@ impl Frontend {
             shutdown: Shutdown::default(),
             history: parking_lot::Mutex::default(),
             pause: Pause::default(),
+            placement: Placement::new(&**threads),
             clock: control.clock().clone(),
             proxy: Arc::new(proxy),
             control,
@@ -311,7 +319,10 @@ impl Frontend {
                 None => {}
             }
         }
-        let io = &self.io[usize::try_from(client.id).unwrap_or(0) % self.io.len()];
+        let io = &self.io[match socket.is_admin() {
+            true => self.service.placement.thread_for_admin(self.service.clock.monotonic_ns()),
+            false => thread_for(&self.service, client.id),
+        }];
         let Ok(permit) = io.try_reserve() else {
             self.service.clients.remove(client.id);
             self.service.auth.unauthenticated.remove(client.id);

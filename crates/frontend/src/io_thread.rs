@@ -32,7 +32,14 @@ pub(crate) struct Accepted {
 /// Runs an I/O thread until the node stops and the last connection has closed.
 pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Receiver<Accepted>) {
     let pubsub = PubSub::new(number, Arc::clone(&node.notifier.subscriber_index), Arc::clone(node.control.broadcast()));
-    let io = Rc::new(Io { number, mailboxes: Mailboxes::default(), tally: node.stats.tally(), node });
+    let io = Rc::new(Io {
+        number,
+        mailboxes: Mailboxes::default(),
+        group_commit: Rc::default(),
+        tally: node.stats.tally(),
+        node,
+    });
+    let committing = start_commits(&io);
     let of_channels = start_pubsub(&io, &pubsub);
     let distributing = {
         let (io, pubsub) = (Rc::clone(&io), Rc::clone(&pubsub));
@@ -101,8 +108,16 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
     }
     distributing.abort();
     waking.abort();
+    committing.abort();
     saving.iter().chain(&upkeep).chain(&stepping_down).chain(&exchanging).for_each(JoinHandle::abort);
     of_channels.iter().for_each(JoinHandle::abort);
+}
+
+fn start_commits(io: &Io) -> JoinHandle<()> {
+    let group_commit = Rc::clone(&io.group_commit);
+    let node = Arc::clone(&io.node);
+    let number = io.number;
+    tasks::spawn(async move { group_commit.run(&node, number).await })
 }
 
 /// Starts the task that opens an accepted connection and serves it.
@@ -112,6 +127,7 @@ fn open(io: &Rc<Io>, pubsub: &Rc<PubSub>, wake_queue: &Arc<WakeQueue>, Accepted 
     let session = Session::new(Arc::clone(&io.node), client, Arc::clone(&io.tally), subscriptions);
     let wake_queue = (route.is_backend || session.proxy.is_proxy_client()).then(|| Arc::clone(wake_queue));
     let connection = Box::new(Connection::new(Rc::clone(io), (route, Rc::clone(&mailbox)), session));
+    let admin_token = socket.is_admin().then(|| Rc::clone(&io.group_commit.admin_token));
     drop(tasks::spawn(async move {
         match mailbox.unless_closed(socket.open()).await {
             // Serve the connection in a new task. That task is smaller than one that also holds the state for opening
@@ -120,6 +136,7 @@ fn open(io: &Rc<Io>, pubsub: &Rc<PubSub>, wake_queue: &Arc<WakeQueue>, Accepted 
                 let serving = connection.certified(&stream).serve(stream);
                 match wake_queue {
                     Some(wake_queue) => drop(tasks::spawn(wake_queue.batching(Box::pin(serving)))),
+                    None if admin_token.is_some() => Box::pin(serving).await,
                     None => drop(tasks::spawn(serving)),
                 }
             }

@@ -21,6 +21,7 @@ use crate::info::memory::Usage;
 use crate::info::process::Process;
 use crate::notifier::Notifier;
 use crate::persistence::state::PersistenceState;
+use crate::placement::Placement;
 use crate::queries::NodeQueries;
 use crate::replication::state::ReplicationState;
 use crate::routing::table::RoutingTable;
@@ -37,6 +38,7 @@ pub(crate) struct Service {
     pub(crate) clients: Arc<Clients>,
     /// The commands that CLIENT PAUSE or FAILOVER holds back.
     pub(crate) pause: Pause,
+    pub(crate) placement: Placement,
     /// Where shards send replies: one inbox for each I/O thread.
     pub(crate) inboxes: Arc<[Inbox]>,
     /// In a cluster: the routing table, which decides what clients see and where they are redirected.

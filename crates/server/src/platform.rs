@@ -175,7 +175,9 @@ fn without_disk(config: &Config, id: NodeId, tls: &Tls, audit: Arc<AuditTrail>) 
         log_bounds: LogBounds::default(),
         clock: DynClock::new(SystemClock),
         random: Arc::new(SystemRandom),
-        threads: Arc::new(OsThreads::new(settings.io_threads_on(cores), set_priority)),
+        threads: Arc::new(
+            OsThreads::new(settings.io_threads_on(cores), set_priority).packing(settings.packed_connections_on(cores)),
+        ),
         memory: crate::process::allocator::probe(crate::process::memory_limit::sample),
         system: System {
             cpu_times,

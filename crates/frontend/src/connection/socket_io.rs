@@ -19,7 +19,7 @@ use std::io;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
-use std::task::Poll;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use config::OutputLimit;
@@ -172,6 +172,23 @@ impl Connection {
                 }
             }
         }
+    }
+
+    /// Whether more of a pipeline may wait in the socket, and would fit into the same entry. All later reads of that entry
+    /// are staged too, so none relies on a lease or a barrier from before its arrival.
+    pub(super) fn may_read_ahead(&self) -> bool {
+        let staged = &self.exchange.staged;
+        self.filled && !staged.is_empty() && staged.has_capacity(2 * self.input.capacity() + self.missing_bytes)
+    }
+
+    /// Reads the input that has arrived, without waiting. Returns whether there was any. After an error, the next read
+    /// finds the connection closed.
+    pub(super) fn try_read(&mut self, stream: &mut DynStream) -> bool {
+        self.reserve_input();
+        let read = pin!(stream.read_buf(&mut self.input)).poll(&mut Context::from_waker(Waker::noop()));
+        let Poll::Ready(Ok(bytes @ 1..)) = read else { return false };
+        self.record_socket_read(bytes);
+        true
     }
 
     /// Writes the Pub/Sub messages that have arrived. Refreshes the limits first, because the client may not have sent

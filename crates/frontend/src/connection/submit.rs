@@ -1,10 +1,11 @@
 //! Adds the staged commands to the shard's open batch, and waits for their replies.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use raft::Clock;
 use resp::Mark;
-use shard::{AddOutcome, DiskReservation, LARGE_BYTES, Replica, Returned, WriteRefusal};
+use shard::{AddOutcome, DiskReservation, LARGE_BYTES, Replica, Returned, Shard, WriteRefusal};
 
 use super::locks::wait_for_turn;
 use super::{Connection, SHARD_TIMEOUT};
@@ -110,6 +111,14 @@ impl Connection {
     /// Tries to add the staged commands. Returns [`AddOutcome::Full`] only if the log makes no progress.
     async fn add_staged(&mut self, replica: &Replica) -> AddOutcome {
         let (shard, is_large) = (&replica.shard, self.exchange.staged.item_bytes() >= LARGE_BYTES);
+        if !is_large {
+            // The usual case needs no timer.
+            match self.try_add(shard) {
+                AddOutcome::Full => (),
+                outcome => return outcome,
+            }
+        }
+        let io = Rc::clone(&self.io);
         let adding = async {
             loop {
                 if is_large {
@@ -118,7 +127,7 @@ impl Connection {
                 let capacity_freed = shard.batches.capacity_freed.notified();
                 tokio::pin!(capacity_freed);
                 capacity_freed.as_mut().enable();
-                match shard.add(&mut self.exchange.staged, self.route, self.exchange.reply.protocol()) {
+                match self.try_add(shard) {
                     AddOutcome::Full => capacity_freed.await,
                     outcome => return outcome,
                 }
@@ -130,11 +139,15 @@ impl Connection {
                 Ok(outcome) => return outcome,
                 // The log makes slow progress, so the batch will have space again.
                 Err(_)
-                    if shard.batches.may_free_capacity(self.io.node.clock.monotonic_ns())
-                        && !shard.held_slots.is_any() => {}
+                    if shard.batches.may_free_capacity(io.node.clock.monotonic_ns()) && !shard.held_slots.is_any() => {}
                 Err(_) => return AddOutcome::Full,
             }
         }
+    }
+
+    fn try_add(&mut self, shard: &Arc<Shard>) -> AddOutcome {
+        self.io.group_commit.record_write(self.route.client, shard);
+        shard.add_quietly(&mut self.exchange.staged, self.route, self.exchange.reply.protocol())
     }
 
     /// Replies to the staged commands that they have not run.

@@ -87,6 +87,10 @@ impl node::Socket for Socket {
         Box::pin(async { Ok(Box::new(self.into_stream().await?) as DynStream) })
     }
 
+    fn is_admin(&self) -> bool {
+        matches!(self, Self::Pipe(..))
+    }
+
     fn is_encrypted(&self) -> bool {
         matches!(self, Self::Tls(..))
     }

@@ -30,7 +30,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// they share two arenas, and each thread caches little memory. `cache_oblivious` would add a page to each chunk of a
 /// large string.
 const ALLOCATOR_SETTINGS: &str = "background_thread:true,dirty_decay_ms:10000,muzzy_decay_ms:0,narenas:2,\
-    lg_tcache_max:8,tcache_nslots_small_max:8,cache_oblivious:false";
+    lg_tcache_max:10,tcache_nslots_small_max:16,cache_oblivious:false";
 /// Further settings under an rlimit. An arena never unmaps its address space, so only with a single arena can every
 /// allocation use what was freed.
 const RLIMIT_SETTINGS: &str = ",narenas:1,oversize_threshold:0";

@@ -64,7 +64,10 @@ impl Session {
         if !exchange.staged.has_capacity(raw.len()) {
             return Next::Replies;
         }
-        exchange.staged.write(self.context.database_byte(), raw);
+        match log_form.is_empty() && commands::is_plain_write(spec) {
+            true => exchange.staged.plain_write(self.context.database_byte(), raw),
+            false => exchange.staged.write(self.context.database_byte(), raw),
+        }
         self.limits.memory.maybe_require_evaluation(&mut exchange.staged);
         Next::Command
     }
