@@ -52,6 +52,8 @@ enum Benchmark {
     Eviction,
     Tls,
     Delay,
+    SameWork,
+    Counts,
     /// A Python script in `benches/` that measures the proxy, and can compare it with another build.
     Proxy(&'static str),
     Log,
@@ -60,7 +62,9 @@ enum Benchmark {
 }
 
 /// The name of each task on the command line, and what it measures.
-const BENCHMARKS: [(&str, Benchmark, &str); 22] = [
+const BENCHMARKS: [(&str, Benchmark, &str); 24] = [
+    ("same_work", Benchmark::SameWork, "One and three servers against as many Valkeys that sync every write"),
+    ("counts", Benchmark::Counts, "Instructions, allocations, system calls and wake-ups, beside the recorded values"),
     ("standalone", Benchmark::Standalone, "GET and SET against Valkey and Redis"),
     ("shard", Benchmark::Shard, "SET and GET over three voters, CPU and commands for each log entry"),
     ("failover", Benchmark::Failover, "Gaps and losses when the leader is killed"),
@@ -85,9 +89,10 @@ const BENCHMARKS: [(&str, Benchmark, &str); 22] = [
     ("log", Benchmark::Log, "The store under the log: cargo bench -p storage"),
 ];
 
-/// The benchmarks that run by default. `pauses` is left out because it takes half an hour, and `log` because it
-/// measures no server.
-const ALL: [Benchmark; 20] = [
+/// The benchmarks that run by default. `pauses` is left out because it takes half an hour, `log` because it
+/// measures no server, and `counts` because it needs another build.
+const ALL: [Benchmark; 21] = [
+    Benchmark::SameWork,
     Benchmark::Standalone,
     Benchmark::Shard,
     Benchmark::Failover,
@@ -164,6 +169,15 @@ impl Setting<'_> {
         Ok(python)
     }
 
+    /// Like [`Self::script`], with the valkey-benchmark that can end a pipeline with WAIT. Also returns its server.
+    fn script_with_valkey_9(&self, name: &str) -> Outcome<(Command, PathBuf)> {
+        let home = self.tree.target().join("valkey9");
+        setup::install_from_conda("valkey-server=9.1", &home)?;
+        let mut script = self.script(name)?;
+        script.env("VALKEY_BENCHMARK", home.join("bin/valkey-benchmark"));
+        Ok((script, home.join("bin/valkey-server")))
+    }
+
     /// The binary of a real valkey-server, from the environment or from the set-up.
     fn valkey(&self) -> Outcome<PathBuf> {
         let named = std::env::var_os("CAIRN_TEST_VALKEY").map(PathBuf::from);
@@ -180,6 +194,7 @@ pub(crate) fn bench(tree: &Tree, matches: &ArgMatches) -> Outcome {
     let needs_binary = options.tasks != [Benchmark::Log];
     let binary = match options.binary {
         Some(path) => std::path::absolute(&path).map_err(|error| Error::Failed(error.to_string()))?,
+        None if options.tasks == [Benchmark::Counts] => tree.build("profiling")?,
         None if needs_binary => tree.build("release")?,
         None => PathBuf::new(),
     };
@@ -224,6 +239,11 @@ fn run(setting: &Setting<'_>, benchmark: Benchmark) -> Outcome {
         Benchmark::Eviction => eviction::eviction(setting),
         Benchmark::Tls => tls::tls(setting),
         Benchmark::Delay => expect_success(&mut setting.script("delay")?),
+        Benchmark::Counts => expect_success(&mut setting.script_with_valkey_9("counts")?.0),
+        Benchmark::SameWork => {
+            let (mut script, server) = setting.script_with_valkey_9("same_work")?;
+            expect_success(script.arg(server).arg(format!("--rounds={}", setting.pairs)))
+        }
         Benchmark::Python(name) => expect_success(setting.script(name)?.arg(setting.valkey()?)),
         Benchmark::Proxy(name) => {
             let mut script = setting.script(name)?;
@@ -250,7 +270,7 @@ pub(crate) fn command() -> clap_builder::Command {
     clap_builder::Command::new("bench")
         .about("Measure Cairn and its peers in turn, and print tables for docs/performance.md")
         .args([
-            arg!([what] "What to measure (default: all but pauses and log)").value_parser(names),
+            arg!([what] "What to measure (default: all but pauses, log and counts)").value_parser(names),
             binary("Measure this server (default: builds target/release/cairn-server)"),
             arg!(--baseline <PATH> "For proxy and transactions: also compare with this server")
                 .value_parser(value_parser!(PathBuf)),
