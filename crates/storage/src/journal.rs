@@ -31,7 +31,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
-use crate::{Error, files};
+use crate::{Error, files, reserve};
 
 mod blocks;
 mod payloads;
@@ -101,6 +101,9 @@ impl Journal {
         // A segment may have grown when the previous process exited, perhaps because the disk was full.
         for (segment, length) in journal.segments.reusable().collect::<Vec<_>>() {
             journal.resize(segment, length).map_err(|source| Error::from_io(&path_of(dir, segment), source))?;
+        }
+        for (segment, _) in journal.segments.all() {
+            reserve::fill_holes(&path_of(dir, segment))?;
         }
         Ok(journal)
     }

@@ -139,6 +139,8 @@ impl Reserve {
             last_sample: Mutex::new(None),
             claimed_bytes: Mutex::new(0),
         };
+        // Without the space the node still starts, and the holes count against the reserve.
+        drop(fill_holes(db_file));
         // If there is too little space now, blocks are reserved later.
         let _is_enough = reserve.refill_and_check(0).map_err(|source| Error::from_io(db_file, source))?;
         reserve.create_spare();
@@ -342,7 +344,7 @@ impl Reserve {
         let path = spare(&self.dir);
         let lay_in = || {
             let bytes = SPARE_BYTES_MIN + self.db.metadata()?.len() / SPARE_PER_LOG_BYTES;
-            if fs::metadata(&path).is_ok_and(|spare| spare.len() >= bytes / 2) {
+            if fs::metadata(&path).is_ok_and(|spare| spare.blocks() * 512 >= bytes / 2) {
                 return Ok(());
             }
             if self.disk_free_bytes()? < 2 * bytes + LEFT_FREE_BYTES {
@@ -358,6 +360,23 @@ impl Reserve {
             tracing::warn!(%error, "cannot reserve disk space for the next start at {}", path.display());
         }
     }
+}
+
+/// Allocates the blocks that a sparse copy of a file lacks, so that a full disk cannot fail a write into it.
+pub(crate) fn fill_holes(path: &Path) -> Result<(), Error> {
+    let fill = || {
+        let file = File::options().read(true).write(true).open(path)?;
+        let metadata = file.metadata()?;
+        if metadata.blocks() * 512 >= metadata.len() {
+            return Ok(());
+        }
+        match fallocate(&file, FallocateFlags::KEEP_SIZE, 0, metadata.len()) {
+            Err(errno @ (Errno::NOSPC | Errno::DQUOT)) => Err(errno.into()),
+            // Any other error means that the file system cannot reserve blocks.
+            _ => Ok(()),
+        }
+    };
+    fill().map_err(|source| Error::from_io(path, source))
 }
 
 /// The space that is reserved after the end of a file.

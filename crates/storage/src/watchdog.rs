@@ -207,6 +207,7 @@ impl Watchdog {
             let check = |access| accessat(CWD, &path, access, AtFlags::EACCESS);
             let why = match check(access) {
                 Err(Errno::ACCESS) => format!("the server's user has no access to {}", path.display()),
+                Err(Errno::ROFS) => format!("{} is mounted read-only", path.display()),
                 // An old seccomp filter gives the same error, but for every kind of access.
                 Err(Errno::PERM) if check(Access::READ_OK).is_ok() => format!("{} is immutable", path.display()),
                 _ => continue,

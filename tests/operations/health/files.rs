@@ -205,3 +205,18 @@ fn a_check_says_which_file_it_has_not_verified() {
     assert_eq!(admin.json("check")["omissions"].as_array().map(Vec::len), Some(1));
     admin.await_status(0, "has not verified that raft/db opens, because the node has too little free memory");
 }
+
+#[test]
+fn a_failed_snapshot_is_a_problem_until_another_one_is_written() {
+    let (server, admin) = alone("");
+    let mut client = server.client();
+    client.run("BGREWRITEAOF");
+    let folder = snapshot(&server).parent().unwrap().to_owned();
+    fs::rename(&folder, data(&server).join("aside")).unwrap();
+    fs::write(&folder, "").unwrap();
+    assert_eq!(client.run("SET key value"), Value::ok());
+    client.run("BGREWRITEAOF");
+    admin.await_status(5, "cannot write a snapshot");
+    fs::remove_file(&folder).unwrap();
+    admin.await_well();
+}

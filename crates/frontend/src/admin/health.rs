@@ -40,6 +40,10 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         let advice = "relieve or replace the disk, or raise election-timeout-ms on all nodes";
         found.push(problem("disk", "has a disk that syncs too slowly for an election".to_owned(), advice));
     }
+    if found.is_empty() && replicas.iter().any(|replica| replica.has_failed_snapshot()) {
+        let advice = "its log names the cause. Repair that, and the node tries again";
+        found.push(problem("disk", "cannot write a snapshot".to_owned(), advice));
+    }
     if damage(node).is_some() {
         let advice =
             "do not stop it: it writes the file anew from memory, and its log names the file. Then check the disk";
@@ -241,14 +245,13 @@ pub(crate) fn certificate_seconds(node: &Service) -> Option<u64> {
 }
 
 fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
-    const REPLACE: &str =
-        "repair the disk; otherwise stop the node once others serve its shards, and start it with an empty dir";
+    const REPLACE: &str = "repair the disk; otherwise stop the node once others serve its shards, and start it with an empty dir. If there are none, keep the dir";
     let (text, advice) = match fault {
         DiskFault::Stalled => ("has a disk that does not answer".to_owned(), REPLACE),
         DiskFault::Unwritable(why) => (
             format!("cannot write to its data directory: {why}"),
             "repair the disk or the permissions; otherwise stop the node once others serve its shards, and start it \
-             with an empty dir",
+             with an empty dir. If there are none, keep the dir",
         ),
         DiskFault::Damaged(why) => (
             format!("could not start again, because {why}"),

@@ -30,7 +30,7 @@ pub(super) async fn remove(node: &Service, request: NodeRequest) -> CallResult {
     let others = cluster.nodes.iter().filter(|other| other.answers).count();
     if others < 3 && !request.force {
         return Err(ErrorLine::err(format!(
-            "Only {others} other nodes answer, so the master would be the only voter: start or add a node first, or use --force"
+            "Only {others} other nodes answer, so the master would be the only voter until a third one or a Sentinel joins: start or add a node first, or use --force"
         )));
     }
     forget(node, leaving, request.dry_run).await.map(step)

@@ -22,6 +22,12 @@ impl Replica {
         !self.shard.limits.disk.refuses_writes() && self.group().and_then(Group::disk_fault).is_none()
     }
 
+    /// Whether the last snapshot has failed, and the disk has the space for another.
+    pub fn has_failed_snapshot(&self) -> bool {
+        self.shard.limits.disk.has_space(0)
+            && self.group().is_some_and(|group| group.snapshot_attempts().failure.is_some())
+    }
+
     /// Whether the replica could serve all commands as a leader.
     pub fn is_fit_to_lead(&self) -> bool {
         self.can_write() && !self.is_building_indexes() && !self.shard.checks.is_fenced()

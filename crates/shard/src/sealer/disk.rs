@@ -47,7 +47,7 @@ pub(super) fn handle_low_space<H: ReplicaHost>(node: &Arc<H>, replica: &Arc<Repl
     }
     // If most of the data was deleted, a new snapshot is much smaller than the old one.
     let is_snapshot_old = is_low && next(shard) < attempts.newest_bytes / 2;
-    if is_snapshot_old || is_low && gauge.is_estimate() {
+    if is_snapshot_old || is_low && gauge.is_estimate() || replica.has_failed_snapshot() {
         group.request_snapshot_soon();
     }
 }

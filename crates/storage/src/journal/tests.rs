@@ -166,3 +166,13 @@ fn a_record_that_is_longer_than_a_file_has_a_turn_of_its_own() {
     let lengths = [0, 1].map(|segment| fs::metadata(path_of(&dir.data(), segment)).unwrap().len());
     assert_eq!(lengths, [FILE_BYTES; 2], "the file is as long as the other one again");
 }
+
+#[test]
+fn a_start_allocates_the_blocks_of_a_sparse_copy() {
+    use std::os::unix::fs::MetadataExt as _;
+    let (dir, _) = filled(0, 0, 1);
+    let sparse = File::create(path_of(&dir.data(), 1)).unwrap();
+    sparse.set_len(FILE_BYTES).unwrap();
+    Journal::begin(&dir.data(), FILE_BYTES, (0, 2), Pins::default()).unwrap();
+    assert!(sparse.metadata().unwrap().blocks() * 512 >= FILE_BYTES);
+}
