@@ -243,9 +243,9 @@ mod tests {
     fn any_value_survives_the_file_and_a_cut_line_is_detected() {
         for value in ["", "two words", "\"a\"\n\\é"] {
             let values = ["save", "maxmemory"].map(|name| (name.to_owned(), shared(name, value, 3))).into();
-            let state = State { cluster: Some(7), values, edits: Vec::new(), saved: Some(Vec::new()) };
+            let state = State { cluster: Some(7), values, saved: Some(Vec::new()), ..State::default() };
             let text = state.unsaved(Some(7)).unwrap();
-            assert_eq!(parse(&text), Some(vec![(7, shared("save", value, 3))]));
+            assert_eq!(parse(&text), Some(vec![(7, shared("save", value, 3), false)]));
             assert_eq!(parse(&text[..text.len() - 1]), None);
             assert_eq!(state.unsaved(Some(8)).unwrap(), HEAD);
         }

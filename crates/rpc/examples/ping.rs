@@ -68,8 +68,8 @@ fn main() {
     std::thread::spawn(move || {
         runtime().block_on(async {
             let listener = TcpListener::from_std(listener).expect("the runtime takes a listener");
-            PeerLinks::new(config(2)).serve(listener, Echo, std::future::pending()).await
-        })
+            PeerLinks::new(config(2)).serve(listener, Echo, std::future::pending()).await;
+        });
     });
     let to = PeerAddress { node: NodeId([2; 20]), address };
     runtime().block_on(async {

@@ -64,15 +64,12 @@ impl PeerLinks {
     /// Serves peers on this listener until `stop` is ready, then finishes the accepted requests within
     /// [`Limits::stop_grace`](crate::Limits::stop_grace). If a link breaks, its requests are dropped. Dropping this
     /// future stops at once.
-    ///
-    /// # Errors
-    /// If the listener cannot serve at all.
     pub fn serve<'a>(
         &'a self,
         listener: TcpListener,
         service: impl PeerService,
         stop: impl Future<Output = ()> + Send + 'a,
-    ) -> BoxFuture<'a, io::Result<()>> {
+    ) -> BoxFuture<'a, ()> {
         let service: DynService = Arc::new(move |from, class, request| {
             let service = service.clone();
             Box::pin(async move { service.serve(from, class, request).await })
@@ -80,17 +77,17 @@ impl PeerLinks {
         self.serve_erased(listener, service, Box::pin(stop))
     }
 
-    /// Neither generic nor `async`, so that tonic's server is compiled in this crate only.
+    /// Neither generic nor `async`, so that the server is compiled in this crate only.
     fn serve_erased<'a>(
         &'a self,
         listener: TcpListener,
         service: DynService,
         stop: BoxFuture<'a, ()>,
-    ) -> BoxFuture<'a, io::Result<()>> {
+    ) -> BoxFuture<'a, ()> {
         Box::pin(self.listen(listener, service, stop))
     }
 
-    async fn listen(&self, listener: TcpListener, service: DynService, stop: BoxFuture<'_, ()>) -> io::Result<()> {
+    async fn listen(&self, listener: TcpListener, service: DynService, stop: BoxFuture<'_, ()>) {
         let stage = watch::Sender::new(Stage::Open);
         let admit = |connection: AuthenticatedConnection| {
             let context = Arc::clone(self.context());
@@ -112,7 +109,6 @@ impl PeerLinks {
             stage.send_replace(next);
             let _ = timeout(self.context().config.limits.stop_grace, stage.closed()).await;
         }
-        Ok(())
     }
 
     /// Accepts and authenticates connections forever. The handshakes run in this future, not in tasks of their own.

@@ -89,7 +89,7 @@ impl Listening {
         let (serving, service) = (links.clone(), echo.clone());
         let task = spawn(async move {
             let stopped = async { drop(stopped.await) };
-            serving.serve(listener, service, stopped).await.unwrap();
+            serving.serve(listener, service, stopped).await;
         });
         Self { links, echo, address, stop: Some(stop), task }
     }

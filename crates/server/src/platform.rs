@@ -256,12 +256,9 @@ async fn serve_later(links: PeerLinks, mut later: mpsc::Receiver<TcpListener>, p
 
 fn serve(links: PeerLinks, listener: TcpListener, peers: Peers) -> Serving {
     Box::pin(async move {
-        let serving = async {
-            let listener = tokio::net::TcpListener::from_std(listener)?;
-            links.serve(listener, peers, std::future::pending()).await
-        };
-        if let Err(why) = serving.await {
-            tracing::error!("the peer port is not served: {why}");
+        match tokio::net::TcpListener::from_std(listener) {
+            Ok(listener) => links.serve(listener, peers, std::future::pending()).await,
+            Err(why) => tracing::error!("the peer port is not served: {why}"),
         }
     })
 }

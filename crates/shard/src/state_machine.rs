@@ -1,5 +1,5 @@
-//! Apply: runs committed entries on the keyspace, on a thread of its own. Small entries of cheap commands run on the
-//! Raft thread instead ([`inline`]).
+//! Apply: runs committed entries on the keyspace, on a thread of its own. Entries of cheap commands run on the thread
+//! that commits them instead ([`inline`]).
 //!
 //! The new state depends only on the old state and the entry: not on configuration, not on a clock, not on who leads.
 //! An entry that cannot be read stops the process.

@@ -188,7 +188,7 @@ impl<T> Drop for Receiver<T> {
 
 #[cfg(test)]
 mod tests {
-    type Suite = openraft::async_runtime::testing::Suite<crate::bindings::runtime::SeededRuntime>;
+    type Suite = openraft::testing::runtime::Suite<crate::bindings::runtime::SeededRuntime>;
 
     #[tokio::test(start_paused = true)]
     async fn it_passes_the_conformance_tests_of_openraft() {

@@ -1,8 +1,8 @@
-//! Applies cheap entries on the Raft thread, which saves a lone write two wake-ups.
+//! Applies cheap entries on the thread that commits them, which saves a lone write two wake-ups.
 //!
-//! The Raft thread also sends the heartbeats, so it must neither run anything slow nor wait for a lock that a slow
-//! reader may hold. Whenever that is not certain, the entries go to the apply thread. Both threads run the same code on
-//! the same state, so the choice cannot change a result.
+//! That thread holds the lock of the Raft thread ([`raft::inline`]), so heartbeats wait for it. It must neither run
+//! anything slow nor wait for a lock that a slow reader may hold. Whenever that is not certain, the entries go to the
+//! apply thread. Both threads run the same code on the same state, so the choice cannot change a result.
 
 mod budget;
 
