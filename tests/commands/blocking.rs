@@ -155,3 +155,20 @@ fn info_counts_the_keys_that_clients_wait_for() {
         clients.pop();
     }
 }
+
+#[test]
+fn no_element_is_popped_for_a_client_that_has_left() {
+    let server = Server::start(&[]);
+    let mut producers = [server.client(), server.client()];
+    // The worker's thread reads this input before it finds the close.
+    let later = wire::encode(&[b"RPUSH", b"jobs", &[0; 30_000]]);
+    for round in 0..200 {
+        let mut worker = waiting(server.port, &[b"BLPOP", b"jobs", b"0"]);
+        worker.send(&later).expect("it is connected");
+        drop(worker);
+        let producer = &mut producers[round % 2];
+        assert_eq!(producer.run("RPUSH jobs job"), Value::Integer(1));
+        wait_for("a closed connection", || (waiting_clients(producer) == 0).then_some(()));
+        assert_eq!(producer.run("LPOP jobs").text(), "job", "round {round}");
+    }
+}

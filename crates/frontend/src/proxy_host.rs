@@ -98,7 +98,7 @@ impl BackendClient for Client {
     }
 
     fn unblock(&self, reason: UnblockReason) {
-        let waits_on = self.waits_on.lock().clone();
+        let waits_on = self.blocking.waits_on.lock().clone();
         match waits_on {
             Some(WaitsOn::Key(shard)) => drop(shard.withdraw(self.id, reason)),
             Some(WaitsOn::Copies(ending)) => drop(end_once(&ending, reason)),

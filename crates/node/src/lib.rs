@@ -25,8 +25,8 @@ pub use frontend::{
 pub use node::{Network, Node, Serving, Start};
 pub use platform::tasks::{self, OsThreads};
 pub use platform::{
-    CreateFile, DiskSpace, DynClock, DynLogStore, DynStream, DynTransport, LogBounds, NewFile, NoFile, NodeThread,
-    Opening, Random, Socket, Stream, TLS_FILES_STATUS, ThreadMain, Threads,
+    CreateFile, DiskSpace, DynClock, DynLogStore, DynStream, DynTransport, HangupProbe, LogBounds, NewFile, NoFile,
+    NodeThread, Opening, Random, Socket, Stream, TLS_FILES_STATUS, ThreadMain, Threads,
 };
 pub use shard::{
     CrashMarker, DIGEST_VERSION, FileServer, ImportStopped, ItemId, LogItem, LogItems, MemorySample, MigrationOutcome,

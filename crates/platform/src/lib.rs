@@ -16,5 +16,5 @@ pub use disk::{CreateFile, DiskSpace, NewFile, NoFile, ReadFile};
 pub use log_bounds::LogBounds;
 pub use raft::{DynClock, DynLogStore, DynTransport};
 pub use random::Random;
-pub use socket::{Certificates, Connect, DynStream, Opening, Socket, Stream, TLS_FILES_STATUS};
+pub use socket::{Certificates, Connect, DynStream, HangupProbe, Opening, Socket, Stream, TLS_FILES_STATUS};
 pub use threads::{NodeThread, ThreadMain, Threads};

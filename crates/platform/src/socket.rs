@@ -34,7 +34,14 @@ pub trait Stream: AsyncRead + AsyncWrite + Unpin + 'static {
     fn local_ip(&self) -> Option<IpAddr> {
         None
     }
+    /// Lets other threads ask whether the client has closed its end. `None` if only a read shows that.
+    fn hangup_probe(&self) -> Option<HangupProbe> {
+        None
+    }
 }
+
+/// Returns whether a client has closed its end, also if no read has found that yet. It does not block.
+pub type HangupProbe = Box<dyn Fn() -> bool + Send + Sync>;
 
 /// Any [`Stream`].
 pub type DynStream = Box<dyn Stream>;

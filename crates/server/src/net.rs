@@ -2,6 +2,8 @@
 
 pub(crate) mod acceptor;
 pub(crate) mod connector;
+#[cfg(target_os = "linux")]
+mod hangups;
 pub(crate) mod listen;
 pub(crate) mod source_address;
 pub(crate) mod stream;

@@ -17,8 +17,8 @@
 //! apply runs them when their key has changed. Ids only grow, so a command that returns to the queue keeps its
 //! position. Each client has at most one blocked command, so `maxclients` limits the table.
 //!
-//! A client's permissions are checked again before its command is launched. So a client that loses its permission never
-//! pops an element that was pushed after that change.
+//! A client's permissions and its socket are checked again before its command is launched. So a client that loses its
+//! permission, or closes its connection, never pops an element that was pushed after that.
 //!
 //! When the replica stops leading, clients that wait to pop an element get an error at once. In a cluster they stay
 //! blocked until the new leader is known, and are then redirected to it. They continue to wait if this replica leads

@@ -54,9 +54,8 @@ impl AclRefusals {
         self.record(by, LogReason::Call(reason), object, now_ms);
     }
 
-    /// Checks whether a blocked client has lost the permission for its command. Returns `None` if it still has the
-    /// permission, or has disconnected. The check uses the node's newest users, because a session refreshes its own
-    /// user only between commands.
+    /// Checks whether a blocked client has lost the permission for its command, or could not receive what it pops. The
+    /// check uses the node's newest users, because a session refreshes its own user only between commands.
     pub(crate) fn revoked(
         self: &Arc<Self>,
         client: u64,
@@ -65,6 +64,10 @@ impl AclRefusals {
         arguments: Arguments<'_>,
     ) -> Option<Revoked> {
         let (client, users) = (self.clients.get(client)?, self.config.users());
+        if spec.is_write() && client.kill_if_hung_up() {
+            let error = "UNBLOCKED the client has closed its connection".to_owned();
+            return Some(Revoked { error, log: Box::new(drop) });
+        }
         let Some(user) = users.find(&client.summary.lock().user) else {
             // The user was deleted, so the connection is about to close.
             return Some(Revoked { error: "NOPERM the user was deleted".to_owned(), log: Box::new(|_| ()) });

@@ -13,6 +13,7 @@ use std::sync::{Arc, OnceLock};
 
 use adapters::Transport;
 use parking_lot::Mutex;
+use platform::{DynStream, HangupProbe};
 use proxy::context::{BackendContext, ClientContext};
 use shard::{Route, Shard, UnblockReason};
 use tokio::sync::watch;
@@ -87,8 +88,7 @@ pub(crate) struct Client {
     pub(crate) held_bytes: AtomicU64,
     /// What the client held when it was evicted.
     evicted_bytes: AtomicU64,
-    /// What the client's blocked command waits for.
-    pub(crate) waits_on: Mutex<Option<WaitsOn>>,
+    pub(crate) blocking: Blocking,
     /// The route to the client's connection, once an I/O thread has it.
     pub(crate) route: OnceLock<Route>,
     /// The name in the client's certificate, if it has presented one.
@@ -100,6 +100,15 @@ pub(crate) struct Client {
     pub(crate) traffic: Traffic,
     /// The session's state as other clients see it. The connection updates it.
     pub(crate) summary: Mutex<Summary>,
+}
+
+/// What other threads need to know about a blocked client.
+#[derive(Default)]
+pub(crate) struct Blocking {
+    /// What the client's blocked command waits for.
+    pub(crate) waits_on: Mutex<Option<WaitsOn>>,
+    /// Set from the client's first blocking write on.
+    hangup_probe: OnceLock<HangupProbe>,
 }
 
 /// What a client's command waits for, so that other clients can end the wait.
@@ -283,7 +292,7 @@ impl Clients {
             has_published: AtomicBool::new(false),
             held_bytes: AtomicU64::new(0),
             evicted_bytes: AtomicU64::new(0),
-            waits_on: Mutex::default(),
+            blocking: Blocking::default(),
             route: OnceLock::new(),
             certificate: OnceLock::new(),
             invalidations: Invalidations::default(),
@@ -417,6 +426,22 @@ impl Client {
     /// Whether the client's connection has to close.
     pub(crate) fn is_killed(&self) -> bool {
         self.killed.load(Ordering::Relaxed)
+    }
+
+    /// Prepares [`Self::kill_if_hung_up`].
+    pub(crate) fn watch_for_hangup(&self, stream: &DynStream) {
+        if self.blocking.hangup_probe.get().is_none()
+            && let Some(probe) = stream.hangup_probe()
+        {
+            self.blocking.hangup_probe.get_or_init(|| probe);
+        }
+    }
+
+    /// Kills a blocked client that has closed its socket, so that none of its later commands runs. Returns whether it has.
+    pub(crate) fn kill_if_hung_up(&self) -> bool {
+        let has_hung_up = self.blocking.hangup_probe.get().is_some_and(|probe| probe());
+        self.killed.fetch_or(has_hung_up, Ordering::Relaxed);
+        has_hung_up
     }
 
     /// Whether this is the client of a backend connection of the proxy.

@@ -9,7 +9,8 @@
 //!
 //! The reply to a blocked command always comes through the mailbox. If the timeout passes or the client leaves, the
 //! connection only tells the shard to end the wait. Input that arrives meanwhile is read, so that a closed connection is
-//! noticed, and its commands run afterwards.
+//! noticed, and its commands run afterwards. The sealer also asks the system whether the client has left, because this
+//! thread may notice a close only after another one has read a later push.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -39,7 +40,7 @@ impl ShownAsBlocked {
         waits_on: impl Into<Option<WaitsOn>>,
         command: &'static str,
     ) -> Self {
-        *client.waits_on.lock() = waits_on.into();
+        *client.blocking.waits_on.lock() = waits_on.into();
         let mut summary = client.summary.lock();
         (summary.waits, summary.last_command) = (true, command);
         drop(summary);
@@ -51,7 +52,7 @@ impl ShownAsBlocked {
 
 impl Drop for ShownAsBlocked {
     fn drop(&mut self) {
-        *self.client.waits_on.lock() = None;
+        *self.client.blocking.waits_on.lock() = None;
         self.client.summary.lock().waits = false;
         self.clients.waiting.fetch_sub(u64::from(self.client.backend_context.is_none()), Ordering::Relaxed);
     }
@@ -74,6 +75,9 @@ impl Connection {
         }
         let (shard, begin) = (Arc::clone(&self.session.replica.shard), self.exchange.reply.mark());
         let BlockingCommand { spec, timeout, reads, claim: _claim } = command;
+        if spec.is_write() {
+            self.session.client.watch_for_hangup(stream);
+        }
         if !self.exchange.forward_queue.is_empty() {
             return Box::pin(self.forward_blocking(spec, stream)).await;
         }

@@ -153,7 +153,7 @@ pub(super) fn client_unblock(node: &Service, arguments: Arguments<'_>, reply: &m
         return Next::Command;
     };
     let client = u64::try_from(id).ok().and_then(|id| node.clients.get(id));
-    let waits_on = |client: &Arc<Client>| client.waits_on.lock().clone();
+    let waits_on = |client: &Arc<Client>| client.blocking.waits_on.lock().clone();
     let Some((client, waits_on)) = client.and_then(|client| Some((Arc::clone(&client), waits_on(&client)?))) else {
         reply.integer(0);
         return Next::Command;

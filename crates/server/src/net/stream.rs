@@ -121,6 +121,16 @@ impl node::Stream for Stream {
         };
         Some(tcp.local_addr().ok()?.ip().to_canonical())
     }
+
+    #[cfg(target_os = "linux")]
+    fn hangup_probe(&self) -> Option<node::HangupProbe> {
+        match self {
+            Self::Tcp(stream) => super::hangups::probe(stream),
+            Self::Tls(stream) => super::hangups::probe(stream.tcp()),
+            Self::Unix(stream) => super::hangups::probe(stream),
+            Self::Pipe(..) => None,
+        }
+    }
 }
 
 /// Connects to the client port of another server, with TLS if outgoing connections are encrypted.
