@@ -72,6 +72,16 @@ fn told_master(sentinel: u16) -> Option<u16> {
     matches!(said, Value::Array(_)).then(|| said.elements()[1].text().parse().expect("a port"))
 }
 
+/// Waits until a Sentinel's list has no healthy entry with the dead port, and one with another.
+fn await_disconnected(sentinel: u16, list: &str, dead: u16) {
+    wait_for("a dead node that clients skip", || {
+        let reply = crate::harness::Client::connect(sentinel).run(&format!("SENTINEL {list} {NAME}"));
+        let rows = reply.elements().iter().map(|row| row.elements().iter().map(Value::text).collect::<Vec<_>>());
+        let healthy: Vec<_> = rows.filter(|row| !row.iter().any(|word| word.ends_with(",disconnected"))).collect();
+        matches!(&healthy[..], [only] if !only.contains(&dead.to_string())).then_some(())
+    });
+}
+
 #[test]
 #[ignore = "needs Python and redis-cli"]
 fn clients_find_the_leader_of_a_replicated_server() {
@@ -103,6 +113,10 @@ fn clients_find_the_leader_of_a_replicated_server() {
     // The load's first Sentinel may be the one that has gone.
     let other = sentinels[(at + 1) % 3];
     wait_for("another master", || told_master(other).filter(|port| *port != leader));
+    for sentinel in [other, sentinels[(at + 2) % 3]] {
+        await_disconnected(sentinel, "REPLICAS", leader);
+        await_disconnected(sentinel, "SENTINELS", sentinels[at]);
+    }
     nodes[at].restart();
     load.finish();
     // The node that has come back may still be behind.

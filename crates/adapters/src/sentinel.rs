@@ -56,6 +56,8 @@ pub struct Instance {
     pub silent_ms: u64,
     /// Whether the server has been silent for so long that it counts as down.
     pub is_down: bool,
+    /// Whether a replica or a Sentinel cannot be reached now. Clients skip it, although it is not down yet.
+    pub is_disconnected: bool,
     /// How many ms ago the server last answered INFO, or a Sentinel last sent its hello message.
     pub last_info_ms: u64,
     /// For how many ms the server has had its role.

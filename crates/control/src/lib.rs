@@ -69,7 +69,9 @@ pub use cluster::{Cluster, Decision, Meet, Meta, Routes, TopologyObserver, Undec
 pub use control_plane::{ControlPlane, ControlPlaneOptions};
 pub use failover::profile::Profile;
 pub use failover::promotion::prepare_promotion;
-pub use failover::sentinels::{Votes, can_acknowledge, count_votes, replace_leader, sentinel_ports, take_leadership};
+pub use failover::sentinels::{
+    Votes, can_acknowledge, count_votes, has_answered, node_answers, replace_leader, sentinel_ports, take_leadership,
+};
 pub use failover::successor::choose_successor;
 pub use identity::duplicates::held_back_address;
 pub use identity::local_node::ManifestStore;

@@ -80,9 +80,12 @@ impl Server {
         now_ms.saturating_sub(self.heard_ms.max(self.known_since_ms))
     }
 
+    fn answers(&self, now_ms: u64) -> bool {
+        !self.is_gone && self.last_info_ms > 0 && self.silent_ms(now_ms) < UNREACHABLE_MS
+    }
+
     fn is_candidate(&self, now_ms: u64) -> bool {
-        let answers = !self.is_gone && self.last_info_ms > 0 && self.silent_ms(now_ms) < UNREACHABLE_MS;
-        answers && !self.fields.is_master && self.fields.priority() > 0
+        self.answers(now_ms) && !self.fields.is_master && self.fields.priority() > 0
     }
 
     /// Whether this is a Cairn master that may just have started without its directory.
@@ -467,6 +470,7 @@ impl ObservedMaster {
             run_id: server.fields.run_id.clone(),
             silent_ms: server.silent_ms(now_ms),
             is_down: server.silent_ms(now_ms) >= rules.down_after_ms,
+            is_disconnected: *at != self.master && !server.answers(now_ms),
             last_info_ms: now_ms.saturating_sub(server.last_info_ms),
             in_role_ms: now_ms.saturating_sub(server.role_since_ms.max(server.known_since_ms)),
             info: server.info.clone(),

@@ -316,6 +316,13 @@ impl Session {
             ("getname", 2) => reply.bulk(&self.name),
             ("id", 2) => reply.integer(i64::try_from(self.id).unwrap_or(i64::MAX)),
             ("setinfo", 4) | ("no-evict" | "no-touch" | "reply", 3) => reply.ok(),
+            // A Sentinel has no keys, so there is nothing to track.
+            ("tracking", 3..) | ("caching", 3) => {
+                match (word.as_str(), text(arguments, 2).to_ascii_lowercase().as_str()) {
+                    ("tracking", "on" | "off") | ("caching", "yes" | "no") => reply.ok(),
+                    _ => reply.error("ERR syntax error"),
+                }
+            }
             ("info" | "list", _) => {
                 let subscriptions = (self.channels.len(), self.patterns.len());
                 reply.bulk(format!(

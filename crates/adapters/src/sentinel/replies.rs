@@ -17,7 +17,7 @@ fn common(
     let marks = [(at.is_down, "s_down,"), (is_lost, "o_down,")];
     marks.iter().filter(|(is_set, _)| *is_set).for_each(|(_, mark)| all.push_str(mark));
     all.push_str(flags);
-    if at.is_down {
+    if at.is_down || at.is_disconnected {
         all.push_str(",disconnected");
     }
     let mut fields = vec![

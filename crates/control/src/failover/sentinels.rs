@@ -104,13 +104,14 @@ fn unreached_by(node: &ControlPlane, group: GroupId, voter: NodeId) -> usize {
     report.map_or(0, |report| report.unreached_count.into())
 }
 
-fn has_answered(control: &ControlPlane, node: NodeId) -> bool {
+/// Whether a node has answered the latest polls for its profile.
+pub fn has_answered(control: &ControlPlane, node: NodeId) -> bool {
     control.silent_ms(node).is_some_and(|ms| ms < SILENT_MS)
 }
 
 /// Outside of a cluster: whether a member is responsive. The leader judges by Raft heartbeats; other nodes judge by
 /// their polls for the member's profile.
-fn node_answers(node: &ControlPlane, member: &raft::Member) -> bool {
+pub fn node_answers(node: &ControlPlane, member: &raft::Member) -> bool {
     let home = node.home();
     if home.leads() { can_acknowledge(&home, member) } else { has_answered(node, member.node) }
 }

@@ -82,7 +82,13 @@ impl Service {
 
     fn peer_sentinels(&self) -> Vec<PeerSentinel> {
         let peer_sentinel = |(node, at): (raft::NodeId, config::Member)| PeerSentinel {
-            at: Instance { host: at.host, port: at.port, run_id: node.to_string(), ..Instance::default() },
+            at: Instance {
+                host: at.host,
+                port: at.port,
+                run_id: node.to_string(),
+                is_disconnected: !control::has_answered(&self.control, node),
+                ..Instance::default()
+            },
         };
         control::sentinel_ports(&self.control).into_iter().map(peer_sentinel).collect()
     }
@@ -95,7 +101,10 @@ impl Service {
                 Some(position) => {
                     let master = &view.nodes()[position];
                     let replica = |node: &ViewNode| Replica {
-                        at: instance(node),
+                        at: Instance {
+                            is_disconnected: !control::has_answered(&self.control, raft::NodeId(node.id.0)),
+                            ..instance(node)
+                        },
                         follows: node.is_member && node.mark == Mark::Live,
                         master: (master.endpoint.ip.clone(), master.endpoint.client_port()),
                         offset: self.control.home().matched_index(raft::NodeId(node.id.0)),
@@ -153,9 +162,8 @@ impl Service {
         let others = status.voters.values().chain(status.learners.values()).filter(is_shown);
         let others = others.filter(|member| leader.as_ref().is_none_or(|leader| leader.replica != member.replica));
         let replica = |member: &raft::Member| Replica {
-            // Only the leader knows which replicas answer.
-            at: at(member, leads && !home.hears(member.replica)),
-            follows: !leads || home.hears(member.replica),
+            at: at(member, !control::node_answers(&self.control, member)),
+            follows: control::node_answers(&self.control, member),
             master: (master.host.clone(), master.port),
             offset: home.matched_index(member.node),
             priority: self.control.priority(member.node),

@@ -268,3 +268,14 @@ fn an_empty_master_is_not_named_while_the_replica_waits_for_its_voters() {
     observations.receive(NAME, &at(1), true, Some(empty), 1200);
     assert!(observations.watched(1200).masters[0].is_withheld && observations.is_doubted(NAME, &at(1)));
 }
+
+#[test]
+fn a_replica_is_disconnected_as_soon_as_its_link_breaks() {
+    let mut observations = observations();
+    observations.receive(NAME, &at(1), true, Some(&info(true, "data", 3, 2)), 1100);
+    observations.receive(NAME, &at(2), false, Some(&info(false, "data", 3, 1)), 1200);
+    assert!(!observations.watched(1300).masters[0].replicas[0].at.is_disconnected);
+    observations.record_broken_link(NAME, &at(2), 1300);
+    let replica = &observations.watched(1300).masters[0].replicas[0].at;
+    assert!(replica.is_disconnected && !replica.is_down);
+}

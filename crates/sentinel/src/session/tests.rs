@@ -51,6 +51,8 @@ fn a_password_is_asked_for_first() {
     assert!(say("hello 3").0.starts_with("-NOAUTH HELLO must be called"));
     assert!(say("hello 3 auth default secret setname me").0.starts_with("%6\r\n$6\r\nserver\r\n$5\r\nredis\r\n"));
     assert_eq!(say("client getname").0, "$2\r\nme\r\n");
+    assert_eq!(say("client tracking on optin").0, "+OK\r\n");
+    assert_eq!(say("client tracking maybe").0, "-ERR syntax error\r\n");
     assert_eq!(say("role").0, "*2\r\n$8\r\nsentinel\r\n*0\r\n");
     assert!(say("get x").0.starts_with("-ERR unknown command 'get'"));
     assert_eq!(say("quit").1, Next::Close);
