@@ -103,6 +103,28 @@ def print_latencies(entry: Server, baseline: Server | None, rounds: int, seconds
     print()
 
 
+def print_pipelines(entry: Server, rounds: int, seconds: float) -> None:
+    keys = [b"%d" % number for number in range(200)]
+    pipelines = {
+        "`SET`": [command(b"SET", key, b"1") for key in keys],
+        "`ZADD`": [command(b"ZADD", b"z" + key, b"1", b"1") for key in keys],
+        "`SET` and `LPUSH` to one queue": [command(*words) for key in keys[:100] for words in ((b"SET", key, b"1"), (b"LPUSH", b"q", key))],
+        "`MSET` on two shards": [mset(TWO_SHARDS)] * len(keys),
+    }
+
+    def measure(order: bytes, requests: list[bytes]) -> float:
+        entry.load(iter([command(b"CONFIG", b"SET", b"proxy-pipeline-order", order)]))
+        return median_latency(entry, b"".join(requests), len(requests), seconds)
+
+    print_row(["a pipeline of 200 commands", "`shard`, ms", "`queues` ÷ `shard` (range)", "`strict` ÷ `shard` (range)"])
+    print_row(["---"] * 4)
+    for label, requests in pipelines.items():
+        measured = [[measure(order, requests) for order in (b"shard", b"strict", b"queues")] for _ in range(rounds)]
+        shard, strict, queues = map(list, zip(*measured, strict=True))
+        print_row([label, f"{statistics.median(shard):.2f}", ratio(queues, shard), ratio(strict, shard)])
+    print()
+
+
 def print_hot_pair(entry: Server, seconds: float) -> None:
     results: list[list[float]] = []
 
@@ -141,6 +163,7 @@ def main() -> None:
         baseline = stack.enter_context(six_nodes(options.baseline)) if options.baseline else None
         entry.load(command(b"RPUSH", key, *[b"1"] * 1000) for key in LONG_LISTS for _ in range(ELEMENTS // 1000))
         print_latencies(entry, baseline, options.rounds, options.seconds)
+        print_pipelines(entry, options.rounds, options.seconds)
         print_hot_pair(entry, options.rounds * options.seconds)
 
 

@@ -7,6 +7,7 @@
 //! large_replies    replies that exceed the limits of their client
 //! no_majority      proxy-timeout and disconnect-when-unavailable
 //! one_server       databases, CONFIG, SCAN and loaded scripts are those of one server
+//! pipeline_order   which commands of a pipeline wait for those on other shards
 //! pipelines        MULTI and PUBLISH in a pipeline share log entries
 //! pubsub           subscriber counts, sharded channels and keyspace notifications of the whole cluster
 //! stored_replies   replies that are lost with their master; when they are freed; scripts that imitate errors
@@ -26,6 +27,7 @@ mod faults;
 mod large_replies;
 mod no_majority;
 mod one_server;
+mod pipeline_order;
 mod pipelines;
 mod pubsub;
 mod stored_replies;

@@ -310,6 +310,13 @@ pub fn is_plain_write(spec: &Spec) -> bool {
     find_row(spec.name.as_bytes()).is_some_and(|row| row.is_plain_write)
 }
 
+/// Whether a command may add to a list, a sorted set or a stream, or rename one. Other clients may be waiting for that.
+pub fn may_fill_queue(spec: &Spec) -> bool {
+    spec.flags.contains(Flags::MOVES_VALUE)
+        || spec.flags.contains(Flags::DENYOOM)
+            && matches!(group_of(spec), Group::List | Group::SortedSet | Group::Stream)
+}
+
 /// Looks up the row of a command, or of a subcommand written as `container|name`. The lookup ignores case.
 pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
     find_row(name).map(|row| row.spec)

@@ -58,7 +58,7 @@ pub use directives::feed::ReplicaFieldTtls;
 pub use directives::hold_formats::HoldFormats;
 pub use directives::listeners::Listener;
 pub use directives::percentiles::Percentile;
-pub use directives::replication::ReplicationSettings;
+pub use directives::replication::{PipelineOrder, ReplicationSettings};
 pub use directives::tls::{CertificateUser, ClientCertificate, Tls};
 pub use edits::FILE_CLOCK_LAG_MS;
 pub use files::{Disk, Files};

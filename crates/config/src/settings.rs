@@ -20,7 +20,7 @@ use crate::directives::hold_formats::HoldFormats;
 use crate::directives::listeners::{self, Listener};
 use crate::directives::percentiles::Percentile;
 use crate::directives::ports;
-use crate::directives::replication::ReplicationSettings;
+use crate::directives::replication::{PipelineOrder, ReplicationSettings};
 use crate::directives::tls::{self, Tls};
 
 /// The upper limit of the default number of I/O threads.
@@ -64,6 +64,8 @@ pub struct Settings {
     pub search_timeout_ms: u64,
     /// Whether the proxy runs MGET, MSET and the like on each shard separately, and not as transactions.
     pub proxy_split_commands: bool,
+    /// `proxy-pipeline-order`.
+    pub proxy_pipeline_order: PipelineOrder,
     /// Whether a connection is closed instead of getting an error that says that its shard is unavailable.
     pub disconnect_when_unavailable: bool,
     /// The client addresses at which a proxy-only node looks for its cluster; empty: this node holds data.

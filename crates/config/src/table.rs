@@ -86,6 +86,7 @@ pub const PARAMS: &[Param] = &[
     ports::PROXY,
     replication::PROXY_TIMEOUT,
     replication::PROXY_SPLIT_COMMANDS,
+    replication::PROXY_PIPELINE_ORDER,
     replication::DISCONNECT,
     ports::PROXY_FOR,
     tls::PORT,

@@ -14,8 +14,10 @@
 //! The commands for one shard keep their order: once a command has not run, no later command of its request runs. A
 //! transaction across shards is a round of its own, after all earlier commands. A script may turn out to be one, so the
 //! later commands for other shards wait for it. MULTI shares a round only with commands for its own shard.
+//! [`order`] decides which other commands wait for a later round.
 
 mod coordinate;
+mod order;
 mod query;
 
 use std::collections::BTreeMap;
@@ -26,6 +28,7 @@ use std::time::Duration;
 use adapters::DOWN;
 use bytes::{Bytes, BytesMut};
 use commands::{Handler, SessionCommand};
+use config::PipelineOrder;
 use platform::tasks::{self, LocalFuture};
 use raft::Clock;
 use resp::Reply;
@@ -34,6 +37,7 @@ use tokio::time::Instant;
 use topology::{NodeId, ShardId};
 
 use self::coordinate::Coordinated;
+use self::order::Schedule;
 use crate::connections::BackendLinks;
 use crate::context::ClientContext;
 use crate::host::ProxyClient;
@@ -71,6 +75,8 @@ pub struct Forwarder {
     pub ending: Option<UnblockReceiver>,
     /// The value of `proxy-timeout`.
     pub timeout: Duration,
+    /// The value of `proxy-pipeline-order`.
+    pub order: PipelineOrder,
     /// An earlier batch of the client's pipeline has failed, so this one does not wait for a leader again.
     pub has_waited: bool,
     /// A command has got an error of the proxy, and not the reply of a leader.
@@ -121,9 +127,14 @@ impl Forwarder {
         let patience = &Patience::new(if needs_shards { self.timeout } else { self.timeout.min(INFO_TIMEOUT) });
         let mut query_began = Instant::now();
         let mut held_before = None;
+        let mut may_combine = self.needs_schedule() && !self.has_waited;
         loop {
             let begun = Instant::now();
             let mut round = match self.forward_queue.items.iter().position(|item| !item.is_answered()) {
+                Some(next) if may_combine && let Some(count) = self.count_to_combine(next) => {
+                    may_combine = Box::pin(self.combine(next..next + count)).await;
+                    Round { has_progressed: true, ..Round::default() }
+                }
                 Some(next) if self.forward_queue.items[next].awaits_coordinator() => {
                     Box::pin(self.transact(next)).await
                 }
@@ -195,8 +206,8 @@ impl Forwarder {
         let item = &mut self.forward_queue.items[position];
         item.transaction = transaction;
         match coordinated {
-            Coordinated::Reply(reply) => item.replies[0] = Some(reply),
-            Coordinated::Failed(reply) => {
+            Coordinated::Reply(reply) | Coordinated::Refused(reply) => item.replies[0] = Some(reply),
+            Coordinated::Unavailable(reply) | Coordinated::Uncertain(reply) => {
                 (item.replies[0], self.has_failed, self.has_waited) = (Some(reply), true, true)
             }
             Coordinated::Unsupported => {
@@ -236,11 +247,8 @@ impl Forwarder {
     fn parts_by_shard(&self, round: &mut Round) -> Vec<ShardParts> {
         let (control, mut groups) = (&self.node.control, BTreeMap::<ShardId, Option<ShardParts>>::new());
         let shard_map = control.shard_map();
-        let shard_of = |part: &Part| match part.to {
-            Destination::Slot(slot) => shard_map.as_ref().and_then(|map| map.shard_of(slot)),
-            Destination::Shard(shard) => Some(shard),
-            Destination::Coordinator => None,
-        };
+        let shard_of = |part: &Part| part.to.shard(shard_map.as_ref());
+        let mut schedule = self.needs_schedule().then(|| Schedule::new(self.order, shard_map.as_ref()));
         let has_request_ids = |shard| {
             control
                 .leader_of(shard)
@@ -253,6 +261,9 @@ impl Forwarder {
                 break;
             }
             let is_multi = item.transaction.is_some();
+            if schedule.as_mut().is_some_and(|schedule| schedule.add(item) > 0) {
+                if item.runs_script() || is_multi { break } else { continue }
+            }
             let is_alone = is_multi && !item.plan.parts.first().and_then(shard_of).is_some_and(has_request_ids);
             if is_multi && (round.must_wait || groups.keys().any(|shard| is_alone || leaves_script(Some(*shard)))) {
                 break;

@@ -46,6 +46,17 @@ pub enum Destination {
     Coordinator,
 }
 
+impl Destination {
+    /// The shard, if there is a single one and it is known.
+    pub(crate) fn shard(self, shard_map: Option<&ShardMap>) -> Option<ShardId> {
+        match self {
+            Self::Slot(slot) => shard_map?.shard_of(slot),
+            Self::Shard(shard) => Some(shard),
+            Self::Coordinator => None,
+        }
+    }
+}
+
 /// The parts of one command, and how their replies are merged.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Plan {

@@ -56,7 +56,7 @@ pub const TOO_MANY_REPLY_BYTES: &str =
 pub(crate) enum Work<'a> {
     /// The RESP array of one command.
     Command(Bytes),
-    /// The RESP arrays from MULTI to EXEC, and the watched keys.
+    /// The RESP arrays from MULTI to EXEC, or of a part of a pipeline, and the watched keys.
     Multi(Bytes, Option<&'a mut Watch>),
 }
 

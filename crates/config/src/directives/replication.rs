@@ -72,6 +72,31 @@ pub(crate) const PROXY_SPLIT_COMMANDS: Param = Param::new(
     "On proxy-port, run MGET, MSET, DEL, UNLINK, EXISTS, TOUCH, DBSIZE and KEYS on each shard separately. That is faster, but not atomic.",
 );
 
+/// Which commands of a proxy client wait for its earlier commands on other shards. The variants are in the order of the
+/// directive's values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PipelineOrder {
+    /// None.
+    Shard,
+    /// Those that may wake another client. They wait for writes only.
+    #[default]
+    Queues,
+    /// All.
+    Strict,
+}
+
+pub(crate) const PROXY_PIPELINE_ORDER: Param = Param::new(
+    "proxy-pipeline-order",
+    DirectiveScope::Node,
+    ParamKind::Choice {
+        words: &["shard", "queues", "strict"],
+        get: |s| s.proxy_pipeline_order as usize,
+        set: |s, v| s.proxy_pipeline_order = [PipelineOrder::Shard, PipelineOrder::Queues, PipelineOrder::Strict][v],
+    },
+    "queues",
+    "Which commands of a pipeline on proxy-port wait for earlier ones on other shards: none, those that may wake another client, or all.",
+);
+
 pub(crate) const DISCONNECT: Param = Param::new(
     "disconnect-when-unavailable",
     DirectiveScope::Node,

@@ -298,6 +298,7 @@ impl Session {
             no_touch: self.context.is_no_touch(),
             request: RequestContext::default(),
         };
+        let settings = self.node.config.current();
         Forwarder {
             node: Arc::clone(&self.node.proxy),
             client: Box::new(ForwardingClient {
@@ -309,7 +310,8 @@ impl Session {
             forward_queue,
             client_context,
             ending: None,
-            timeout: Duration::from_millis(self.node.config.current().proxy_timeout_ms),
+            timeout: Duration::from_millis(settings.proxy_timeout_ms),
+            order: settings.proxy_pipeline_order,
             has_waited: self.proxy.has_waited,
             has_failed: false,
             reply_bytes_max: None,

@@ -19,8 +19,12 @@ const TOO_MANY_CONFLICTS: &str =
 pub(super) enum Coordinated {
     /// With this reply.
     Reply(Bytes),
-    /// With this error of the proxy, because a shard is unavailable.
-    Failed(Bytes),
+    /// Without an effect, and with this reply.
+    Refused(Bytes),
+    /// Without an effect, and with this error of the proxy, because a shard is unavailable.
+    Unavailable(Bytes),
+    /// With this error of the proxy, because the outcome is unknown.
+    Uncertain(Bytes),
     /// Without an effect, because a shard has a member whose version knows no transactions.
     Unsupported,
 }
@@ -47,15 +51,15 @@ impl Forwarder {
                 }
                 Coordinated::Reply(reply)
             }
-            Err(Stop::Refused(reply)) => Coordinated::Reply(reply),
+            Err(Stop::Refused(reply)) => Coordinated::Refused(reply),
             Err(Stop::Unsupported) => Coordinated::Unsupported,
-            Err(Stop::Unavailable(cause)) => Coordinated::Failed(cause.unwrap_or_else(|| error(DOWN))),
+            Err(Stop::Unavailable(cause)) => Coordinated::Unavailable(cause.unwrap_or_else(|| error(DOWN))),
             Err(Stop::Conflict | Stop::NeedsAllKeys | Stop::LateShard | Stop::NeedsMemory) => {
-                Coordinated::Reply(error(TOO_MANY_CONFLICTS))
+                Coordinated::Refused(error(TOO_MANY_CONFLICTS))
             }
             Err(Stop::Uncertain) => {
                 self.node.request_ids.uncertain.fetch_add(1, Ordering::Relaxed);
-                Coordinated::Failed(error(UNCERTAIN))
+                Coordinated::Uncertain(error(UNCERTAIN))
             }
         }
     }

@@ -38,7 +38,10 @@ impl Forwarder {
                     let start = parts.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1);
                     each(&parts[start..]).map(|part| Some(parts.slice_ref(part))).collect()
                 }
-                Coordinated::Reply(why) | Coordinated::Failed(why) => vec![Some(why)],
+                Coordinated::Reply(why)
+                | Coordinated::Refused(why)
+                | Coordinated::Unavailable(why)
+                | Coordinated::Uncertain(why) => vec![Some(why)],
                 Coordinated::Unsupported => {
                     vec![Some(error("TRYAGAIN a transaction has changed what the query reads"))]
                 }

@@ -9,7 +9,7 @@ use super::attempt::Attempt;
 use super::command::{Command, each_command, encode};
 use super::{Stop, moves, split, streams, values};
 use crate::merge::Merge;
-use crate::plan::{self, Destination};
+use crate::plan;
 use crate::queue::error;
 
 /// The shard that has all keys of a command; `None` if there are several shards, or no keys.
@@ -64,12 +64,7 @@ async fn run_on_all_keys(attempt: &mut Attempt<'_, '_>, command: Command<'_>) ->
     let plan = plan::without_keys(command.spec, command.arguments, &attempt.shard_map);
     let mut operations = Vec::new();
     for part in &plan.parts {
-        let shard = match part.to {
-            Destination::Shard(shard) => Some(shard),
-            Destination::Slot(slot) => attempt.shard_map.shard_of(slot),
-            Destination::Coordinator => None,
-        };
-        let shard = shard.ok_or(Stop::Unavailable(None))?;
+        let shard = part.to.shard(Some(&attempt.shard_map)).ok_or(Stop::Unavailable(None))?;
         let raws = each_command(Bytes::copy_from_slice(&part.raw));
         operations.extend(raws.map(|raw| (shard, Operation { raw, ..command.operation.clone() })));
     }

@@ -1,0 +1,153 @@
+//! The order of a pipeline across shards (`proxy-pipeline-order`).
+//!
+//! A command that must follow an earlier one on another shard goes into a later round, and so do the later commands for
+//! its own shard. Each round costs a commit. So commands that would need many rounds are *combined* into one transaction
+//! across shards. If that is refused, they run in rounds after all, and each gets its own outcome.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use commands::{AcrossShards, Flags, Handler, KeySpecFlags};
+use config::PipelineOrder;
+use control::ShardMap;
+use resp::{ArgumentRanges, parse_stored, skip_value};
+use topology::ShardId;
+
+use super::Forwarder;
+use super::coordinate::Coordinated;
+use crate::merge::Merge;
+use crate::queue::{Effect, QueuedForward};
+use crate::transaction::Work;
+
+/// A transaction across shards takes about as long as this many rounds.
+const TRANSACTION_ROUNDS: usize = 4;
+
+/// Assigns the commands of a pipeline to rounds, which count from 0.
+pub(super) struct Schedule<'a> {
+    order: PipelineOrder,
+    shard_map: Option<&'a ShardMap>,
+    shards: BTreeMap<Option<ShardId>, ShardRounds>,
+}
+
+#[derive(Default)]
+struct ShardRounds {
+    /// The round of the shard's last command.
+    last: usize,
+    /// The first round for a command that waits for this shard.
+    awaited_until: usize,
+}
+
+impl<'a> Schedule<'a> {
+    pub(super) const fn new(order: PipelineOrder, shard_map: Option<&'a ShardMap>) -> Self {
+        Self { order, shard_map, shards: BTreeMap::new() }
+    }
+
+    /// Adds the next command that has no reply, and returns its round.
+    pub(super) fn add(&mut self, item: &QueuedForward) -> usize {
+        let (waits, is_awaited) = match self.order {
+            PipelineOrder::Shard => return 0,
+            PipelineOrder::Queues => (may_wake_client(item), item.effect != Effect::None),
+            PipelineOrder::Strict => (true, true),
+        };
+        let own_shards = || item.plan.parts.iter().map(|part| part.to.shard(self.shard_map));
+        let mut round = 0;
+        for own in own_shards() {
+            round = round.max(self.shards.get(&own).map_or(0, |rounds| rounds.last));
+            if waits {
+                let others = self.shards.iter().filter(|(shard, _)| **shard != own);
+                round = others.map(|(_, rounds)| rounds.awaited_until).fold(round, usize::max);
+            }
+        }
+        for own in own_shards() {
+            let rounds = self.shards.entry(own).or_default();
+            rounds.last = round;
+            if is_awaited {
+                rounds.awaited_until = round + 1;
+            }
+        }
+        round
+    }
+}
+
+fn may_wake_client(item: &QueuedForward) -> bool {
+    item.runs_script() || item.effect == Effect::Unstored || commands::may_fill_queue(item.spec)
+}
+
+/// Whether a command has the same reply in a transaction, and moves no whole values there.
+fn is_combinable(item: &QueuedForward) -> bool {
+    let spec = item.spec;
+    matches!(
+        (spec.handler, &item.plan.merge, &item.replies[..]),
+        (Handler::Read(_) | Handler::Write(_), Merge::First, [None])
+    ) && spec.has_keys()
+        && !spec.flags.contains(Flags::DEBUG)
+        && (!item.awaits_coordinator() || spec.is_write() && matches!(spec.across_shards, AcrossShards::Split(_)))
+}
+
+/// How many of these commands come before one that pops from, deletes or replaces a queue that they have filled. A
+/// blocked client is served between the two, and so only after a transaction.
+fn count_before_removal(items: &[QueuedForward]) -> usize {
+    let (mut filled, mut ranges) = (BTreeSet::<Vec<u8>>::new(), ArgumentRanges::default());
+    let removes = |item: &QueuedForward| {
+        let arguments = parse_stored(&item.plan.parts[0].raw, &mut ranges).expect("it was written as a command");
+        let keys = || item.spec.keys(arguments).into_iter().flatten().filter_map(|position| arguments.get(position));
+        let removes = keys().enumerate().filter(|(_, key)| filled.contains(*key)).any(|(number, _)| {
+            let key_use = item.spec.key_use(number, arguments);
+            [KeySpecFlags::TAKE, KeySpecFlags::RM, KeySpecFlags::OW].into_iter().any(|flags| key_use.contains(flags))
+        });
+        if commands::may_fill_queue(item.spec) {
+            filled.extend(keys().map(<[u8]>::to_vec));
+        }
+        removes
+    };
+    items.iter().position(removes).unwrap_or(items.len())
+}
+
+impl Forwarder {
+    /// Whether any command may have to wait for another shard. Most pipelines have none.
+    pub(super) fn needs_schedule(&self) -> bool {
+        let may_wait = |item: &QueuedForward| {
+            self.order == PipelineOrder::Strict || item.awaits_coordinator() || may_wake_client(item)
+        };
+        self.node.control.serves_cluster() && self.forward_queue.items.iter().skip(1).any(may_wait)
+    }
+
+    /// How many commands from `first` on are quicker as one transaction.
+    pub(super) fn count_to_combine(&self, first: usize) -> Option<usize> {
+        let items = &self.forward_queue.items[first..];
+        let items = &items[..items.iter().take_while(|item| is_combinable(item)).count()];
+        let items = &items[..count_before_removal(items)];
+        let shard_map = self.node.control.shard_map();
+        let mut schedule = Schedule::new(self.order, shard_map.as_ref());
+        let plain = items.iter().filter(|item| !item.awaits_coordinator());
+        let last_round = plain.map(|item| schedule.add(item)).max().unwrap_or(0);
+        let transaction_count = items.iter().filter(|item| item.awaits_coordinator()).count();
+        (last_round >= TRANSACTION_ROUNDS || transaction_count > 1).then_some(items.len())
+    }
+
+    /// Runs these commands as one transaction. Returns whether it has succeeded. If it has had no effect, the commands
+    /// stay without replies.
+    pub(super) async fn combine(&mut self, positions: Range<usize>) -> bool {
+        let items = &self.forward_queue.items[positions.clone()];
+        let raw = items.iter().map(|item| &item.plan.parts[0].raw[..]).collect::<Vec<_>>().concat();
+        let coordinated = self.coordinate(Work::Multi(raw.into(), None)).await;
+        let items = &mut self.forward_queue.items[positions];
+        match coordinated {
+            Coordinated::Reply(array) => {
+                let mut start = 1 + array.iter().position(|byte| *byte == b'\n').expect("an array has a header");
+                for item in items {
+                    let end = skip_value(&array, start).expect("each command has a reply");
+                    item.replies[0] = Some(array.slice(std::mem::replace(&mut start, end)..end));
+                }
+                return true;
+            }
+            Coordinated::Uncertain(reply) => {
+                items.iter_mut().for_each(|item| item.replies[0] = Some(reply.clone()));
+                (self.has_failed, self.has_waited) = (true, true);
+            }
+            Coordinated::Unavailable(_) => self.has_waited = true,
+            Coordinated::Refused(_) | Coordinated::Unsupported => (),
+        }
+        false
+    }
+}
