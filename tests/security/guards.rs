@@ -13,14 +13,15 @@ const AUDIT: [&str; 4] = ["--audit-log-file", "audit.log", "--audit-log-commands
 const LIBRARY: &[u8] = b"#!lua name=guards
 redis.register_function('run', function(keys, args) return redis.call(args[1], keys[1]) end)";
 
-/// Each way is the commands that run COMMAND on KEY. On a proxy port, the last one spans shards.
-const WAYS: [&[&str]; 6] = [
+/// Each way is the commands that run COMMAND on KEY. On a proxy port, the last two span shards.
+const WAYS: [&[&str]; 7] = [
     &["COMMAND KEY"],
     &["MULTI", "COMMAND KEY", "EXEC"],
     &["EVAL return(redis.call(ARGV[1],KEYS[1])) 1 KEY COMMAND"],
     &["MULTI", "EVAL return(redis.call(ARGV[1],KEYS[1])) 1 KEY COMMAND", "EXEC"],
     &["FCALL run 1 KEY COMMAND"],
     &["EVAL redis.pcall([[get]],[[b]])return(redis.call(ARGV[1],KEYS[1])) 1 KEY COMMAND"],
+    &["MULTI", "COMMAND KEY", "DBSIZE", "EXEC"],
 ];
 
 fn send(client: &mut Client, way: &[&str], command: &str, key: &str) {

@@ -8,7 +8,7 @@
 //! A rule without commands applies to all commands, and a rule without patterns applies to any key. If a command has
 //! several keys, one matching key is enough.
 
-use commands::{Handler, ScriptCommand, Spec};
+use commands::{Handler, NodeCommand, ScriptCommand, Spec};
 use resp::Arguments;
 
 use crate::params::{DirectiveScope, Param, ParamKind};
@@ -169,7 +169,11 @@ impl Rule {
 
     fn matches_key(&self, spec: &Spec, arguments: Arguments<'_>) -> bool {
         let is_match = |key: &[u8]| self.keys.iter().any(|pattern| keyspace::matches_glob(pattern, key, false));
-        spec.keys(arguments).into_iter().flatten().filter_map(|index| arguments.get(index)).any(is_match)
+        let may_use_any_value = spec.is_query()
+            || matches!(spec.handler, Handler::Node(NodeCommand::IndexChange))
+            || !commands::sort_patterns(spec, arguments).is_empty();
+        may_use_any_value
+            || spec.keys(arguments).into_iter().flatten().filter_map(|index| arguments.get(index)).any(is_match)
     }
 }
 
@@ -236,6 +240,10 @@ mod tests {
             ("-get", "SET a 1", true),
             ("~pay:*", "GET pay:1", true),
             ("~pay:*", "GET other", false),
+            ("~pay:*", "SORT ids", false),
+            ("~pay:*", "SORT ids GET pay:*", true),
+            ("~pay:*", "FT.SEARCH index *", true),
+            ("~pay:*", "FT.DROPINDEX index DD", true),
             ("~pay:*", "KEYS pay:*", false),
             ("@write ~pay:*", "MSET other 1 pay:1 2", true),
             ("@write ~pay:*", "MGET other pay:1", false),

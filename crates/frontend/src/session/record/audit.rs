@@ -247,16 +247,23 @@ impl AuditState {
         reply: &[u8],
     ) {
         if node.auth.audit.is_on()
+            && !client.is_backend()
             && let Some(line) = self.line_for(node, client, login, spec, arguments)
         {
             node.auth.audit.add(with_result(line, result(reply, error_source(spec))));
         }
     }
 
-    /// Remembers a transaction's audited commands that go into the Raft log, until EXEC has its reply. `number` is the
+    /// Remembers a transaction's audited commands on data, until EXEC has its reply. `number` is the
     /// position of EXEC's reply among the outstanding replies.
-    pub(crate) fn defer_transaction(&mut self, node: &Service, transaction: &Transaction, number: usize) {
-        if !node.auth.audit.is_on() {
+    pub(crate) fn defer_transaction(
+        &mut self,
+        node: &Service,
+        client: &Client,
+        transaction: &Transaction,
+        number: usize,
+    ) {
+        if !node.auth.audit.is_on() || client.is_backend() {
             return;
         }
         let mut ranges = ArgumentRanges::default();
