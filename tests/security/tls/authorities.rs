@@ -72,3 +72,32 @@ fn the_check_of_a_configuration_names_a_ca_that_would_cut_peers_off() {
     let (passes, said) = check("apps.crt", "yes");
     assert!(!passes && said.contains("other nodes will refuse") && said.contains("lacks serverAuth"), "{said}");
 }
+
+#[test]
+#[ignore = "needs OpenSSL"]
+fn a_session_is_not_resumed_after_its_certificate_has_expired() {
+    let authority = Authority::new();
+    let server = authority.server();
+    let port = open_tls(&mut server.client());
+    let configuration = "[ca]\ndefault_ca=x\n[x]\ndatabase=index\ndefault_md=sha256\npolicy=p\nx509_extensions=e\n\
+        [p]\ncommonName=supplied\n[e]\nbasicConstraints=CA:FALSE\n";
+    for (file, text) in [("ca.cnf", configuration), ("index", ""), ("input", "PING\r\nQUIT\r\n")] {
+        fs::write(authority.path(file), text).unwrap();
+    }
+    authority.request("brief", &["-out", "brief.csr"]);
+    let end = outside_program("date").args(["-u", "-d", "8 seconds", "+%y%m%d%H%M%SZ"]).output().unwrap().stdout;
+    let sign =
+        "ca -batch -config ca.cnf -cert ca.crt -keyfile ca.key -rand_serial -outdir . -in brief.csr -out brief.crt";
+    let sign = format!("{sign} -enddate {}", String::from_utf8_lossy(&end));
+    authority.openssl(&sign.split_whitespace().collect::<Vec<_>>());
+    let is_admitted = |options: &str| {
+        let mut client = outside_program("openssl");
+        client.args(format!("s_client -quiet -connect 127.0.0.1:{port} {options}").split(' '));
+        client.current_dir(authority.path("")).stdin(fs::File::open(authority.path("input")).unwrap());
+        client.output().unwrap().stdout.starts_with(b"+PONG")
+    };
+    assert!(is_admitted("-cert brief.crt -key brief.key -sess_out session"));
+    assert!(is_admitted("-sess_in session"));
+    wait_for("an expired certificate", || (!is_admitted("-cert brief.crt -key brief.key")).then_some(()));
+    assert!(!is_admitted("-sess_in session"));
+}

@@ -43,7 +43,14 @@ pub(crate) async fn accept(stream: TcpStream, refusal: Option<&str>) -> io::Resu
         // gRPC clients require HTTP/2 in ALPN.
         Arc::make_mut(&mut rules).alpn_protocols = vec![b"h2".to_vec()];
     }
-    let shaking = TlsAcceptor::from(rules).accept(stream);
+    let shaking = async {
+        let stream = TlsAcceptor::from(rules).accept(stream).await?;
+        let (_, session) = stream.get_ref();
+        if session.handshake_kind() == Some(rustls::HandshakeKind::Resumed) {
+            material.verify_again(session.peer_certificates().unwrap_or_default()).map_err(io::Error::other)?;
+        }
+        Ok(stream)
+    };
     let shaken = match tokio::time::timeout(HANDSHAKE_TIMEOUT, shaking).await {
         Ok(shaken) => shaken.map_err(explained),
         Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the handshake was not finished in time")),

@@ -20,7 +20,8 @@ use pki::{
     Verifier,
 };
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 
@@ -40,6 +41,7 @@ const CA_DIR: &str = "tls-ca-cert-dir";
 pub(crate) struct TlsMaterial {
     /// For connections of clients.
     pub(super) clients: Arc<ServerConfig>,
+    client_verifier: Arc<dyn ClientCertVerifier>,
     /// For connections between nodes; `None` without a trusted CA.
     pub(super) peers: Option<Peers>,
     /// For connections to other servers; `None` without a trusted CA.
@@ -74,7 +76,26 @@ pub(super) struct Peers {
     pub(super) dial: Arc<ClientConfig>,
 }
 
+fn unix_now() -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_secs(super::now().unsigned_abs()))
+}
+
+fn client_verifier(wanted: ClientCertificate, roots: &Authorities) -> Result<Arc<dyn ClientCertVerifier>, Refusal> {
+    match wanted {
+        ClientCertificate::No => Ok(WebPkiClientVerifier::no_client_auth()),
+        _ if roots.is_empty() => Err((CA_FILE, "is not set, but tls-auth-clients needs an authority".to_owned())),
+        ClientCertificate::Optional => Ok(Verifier::new(roots, Peer::OptionalClient)),
+        _ => Ok(Verifier::new(roots, Peer::Client)),
+    }
+}
+
 impl TlsMaterial {
+    /// Verifies the certificates of a resumed session. Each resumption renews the ticket, which would outlive them.
+    pub(super) fn verify_again(&self, chain: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
+        let Some((own, intermediates)) = chain.split_first() else { return Ok(()) };
+        self.client_verifier.verify_client_cert(own, intermediates, unix_now()).map(drop)
+    }
+
     /// Reads the certificates and keys that these settings name, and builds the rustls configurations.
     pub(super) fn load(settings: &Settings) -> Result<Self, Refusal> {
         let tls = &settings.tls;
@@ -97,7 +118,7 @@ impl TlsMaterial {
         let Credentials { identity, for_servers, listed } = &*credentials;
         let (roots, versions) = (Arc::new(trust_store(tls, listed)?), versions(tls));
         let of_peers = Verifier::new(&roots, Peer::Node);
-        let now = UnixTime::since_unix_epoch(Duration::from_secs(super::now().unsigned_abs()));
+        let now = unix_now();
         let own_fault = of_peers.authority_fault(identity, now);
         let warnings = listed.iter().zip(roots.faults(now)).filter_map(|((directive, found), fault)| {
             let (place, name) = (&found.place, found.certificate.name());
@@ -115,16 +136,11 @@ impl TlsMaterial {
         let wrong = |why: rustls::Error| ("tls-protocols", why.to_string());
         let serving = || ServerConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(&versions);
 
-        let verifier = match tls.auth_clients {
-            ClientCertificate::No => WebPkiClientVerifier::no_client_auth(),
-            _ if roots.is_empty() => {
-                return Err((CA_FILE, "is not set, but tls-auth-clients needs an authority".to_owned()));
-            }
-            ClientCertificate::Optional => Verifier::new(&roots, Peer::OptionalClient),
-            _ => Verifier::new(&roots, Peer::Client),
-        };
-        let mut clients =
-            serving().map_err(wrong)?.with_client_cert_verifier(verifier).with_cert_resolver(resolver.clone());
+        let client_verifier = client_verifier(tls.auth_clients, &roots)?;
+        let mut clients = serving()
+            .map_err(wrong)?
+            .with_client_cert_verifier(Arc::clone(&client_verifier))
+            .with_cert_resolver(resolver.clone());
         clients.ignore_client_order = tls.prefers_server_ciphers;
         clients.session_storage = Arc::new(NoServerSessionStorage {});
         if tls.caches_sessions {
@@ -159,6 +175,7 @@ impl TlsMaterial {
         let clients = Arc::new(clients);
         Ok(Self {
             clients,
+            client_verifier,
             peers,
             outgoing,
             own,
