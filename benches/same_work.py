@@ -31,7 +31,9 @@ def mixed_latency(master: Server, waits: bool) -> float:
         return Load("GET", 45, 1, 50_000).run(master)[1]
 
 
-def print_row(name: str, measure: Callable[[Server, bool], float], ours: list[Server], theirs: list[Server], rounds: int) -> None:
+def print_row(
+    name: str, measure: Callable[[Server, bool], float], ours: list[Server], theirs: list[Server], rounds: int
+) -> None:
     pairs = [(measure(ours[0], False), measure(theirs[0], len(theirs) > 1)) for _ in range(rounds)]
     ratios = [first / second for first, second in pairs]
     medians = " | ".join(f"{statistics.median(side):,.2f}" for side in zip(*pairs, strict=True))

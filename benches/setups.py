@@ -51,7 +51,9 @@ def in_production(master: Server) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def cairn(program: pathlib.Path, count: int, tool: Sequence[object] = (), flags: Sequence[object] = ()) -> Iterator[list[Server]]:
+def cairn(
+    program: pathlib.Path, count: int, tool: Sequence[object] = (), flags: Sequence[object] = ()
+) -> Iterator[list[Server]]:
     """One server or several voters, with the master first. Each runs under `tool`."""
     ports = [free_port() for _ in range(count)]
     members = ["--initial-members", *(f"127.0.0.1:{port}" for port in ports)] if count > 1 else []

@@ -108,7 +108,9 @@ def print_pipelines(entry: Server, rounds: int, seconds: float) -> None:
     pipelines = {
         "`SET`": [command(b"SET", key, b"1") for key in keys],
         "`ZADD`": [command(b"ZADD", b"z" + key, b"1", b"1") for key in keys],
-        "`SET` and `LPUSH` to one queue": [command(*words) for key in keys[:100] for words in ((b"SET", key, b"1"), (b"LPUSH", b"q", key))],
+        "`SET` and `LPUSH` to one queue": [
+            command(*words) for key in keys[:100] for words in ((b"SET", key, b"1"), (b"LPUSH", b"q", key))
+        ],
         "`MSET` on two shards": [mset(TWO_SHARDS)] * len(keys),
     }
 

@@ -290,8 +290,8 @@ fn the_allocator_is_set_whoever_has_built_the_server() {
     let said = Client::connect(port).run("MEMORY MALLOC-STATS").text();
     let given =
         said.lines().find(|line| line.contains("Environment variable")).expect("jemalloc shows what it was told");
-    assert!(given.contains("lg_tcache_max:8,tcache_nslots_small_max:8,cache_oblivious:false,narenas:3"), "{given}");
-    for set in ["opt.narenas: 3", "opt.tcache_max: 256", "opt.tcache_nslots_small_max: 8"] {
+    assert!(given.contains("lg_tcache_max:10,tcache_nslots_small_max:16,cache_oblivious:false,narenas:3"), "{given}");
+    for set in ["opt.narenas: 3", "opt.tcache_max: 1024", "opt.tcache_nslots_small_max: 16"] {
         assert!(said.contains(set), "{set} is missing in:\n{said}");
     }
 }

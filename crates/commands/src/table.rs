@@ -281,6 +281,7 @@ fn hash(start: u64, name: &[u8]) -> u64 {
 }
 
 /// Fibonacci hashing.
+#[expect(clippy::cast_possible_truncation, reason = "the shift leaves a number below TABLE_SLOTS")]
 fn first_slot(hash: u64) -> usize {
     (hash.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - TABLE_SLOTS.ilog2())) as usize
 }

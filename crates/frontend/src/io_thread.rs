@@ -79,20 +79,7 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
     };
     let saving = (number == 0).then(|| tasks::spawn(Arc::clone(&io.node).follow_save_points()));
     let stepping_down = (number == 0).then(|| tasks::spawn(step_down::watch(Arc::clone(&io.node))));
-    let upkeep = (number == 0).then(|| {
-        let node = Arc::clone(&io.node);
-        tasks::spawn(async move {
-            tokio::join!(
-                node.backend.close_idle_connections(),
-                node.proxy.request_ids.release_idle_sessions(),
-                node.queries.cursors.expire_regularly(&node.clock),
-                node.evict_clients_for_writes(),
-                second_master::watch(&node),
-                announced::watch(&node),
-                recover_transactions(&node.proxy)
-            );
-        })
-    });
+    let upkeep = (number == 0).then(|| tasks::spawn(upkeep(Arc::clone(&io.node))));
     let exchanging =
         (number == 0).then(|| tasks::spawn(peers::run(Arc::clone(&io.node.control), Arc::clone(&io.node.notifier))));
     let wake_queue = Arc::new(WakeQueue::default());
@@ -111,6 +98,19 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
     committing.abort();
     saving.iter().chain(&upkeep).chain(&stepping_down).chain(&exchanging).for_each(JoinHandle::abort);
     of_channels.iter().for_each(JoinHandle::abort);
+}
+
+/// The periodic work of the whole node.
+async fn upkeep(node: Arc<Service>) {
+    tokio::join!(
+        node.backend.close_idle_connections(),
+        node.proxy.request_ids.release_idle_sessions(),
+        node.queries.cursors.expire_regularly(&node.clock),
+        node.evict_clients_for_writes(),
+        second_master::watch(&node),
+        announced::watch(&node),
+        recover_transactions(&node.proxy)
+    );
 }
 
 fn start_commits(io: &Io) -> JoinHandle<()> {

@@ -80,7 +80,10 @@ fn unix_now() -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_secs(super::now().unsigned_abs()))
 }
 
-fn client_verifier(wanted: ClientCertificate, roots: &Authorities) -> Result<Arc<dyn ClientCertVerifier>, Refusal> {
+fn client_verifier(
+    wanted: ClientCertificate,
+    roots: &Arc<Authorities>,
+) -> Result<Arc<dyn ClientCertVerifier>, Refusal> {
     match wanted {
         ClientCertificate::No => Ok(WebPkiClientVerifier::no_client_auth()),
         _ if roots.is_empty() => Err((CA_FILE, "is not set, but tls-auth-clients needs an authority".to_owned())),
