@@ -82,8 +82,13 @@ pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
         if is_reference && !others.is_empty() && others.iter().all(|other| other.differs) {
             return Some(format!("all other copies of {} differ from its own: see `cairn-admin status`", group.name()));
         }
-        let missing: Vec<&str> =
-            others.iter().filter(|other| !other.is_up_to_date()).map(|other| &*other.address).collect();
+        // A full disk takes writes only until its reserve is used up. A node that is full itself may stop for its repair.
+        let is_fuller = |other: &Replica| has_full_disk(cluster, &other.node) && !has_full_disk(cluster, &node.id);
+        let missing: Vec<&str> = others
+            .iter()
+            .filter(|other| !other.is_up_to_date() || is_fuller(other))
+            .map(|other| &*other.address)
+            .collect();
         let is_needed = node.answers && !own.is_empty() && 2 * (others.len() - missing.len()) <= voters().count();
         if !is_needed && node.answers && !own.is_empty() && !can_elect(cluster, &others, voters().count()) {
             return Some(format!("the other voters of {} do not reach each other", group.name()));
@@ -97,6 +102,10 @@ pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
     let by_setting = cluster.shards.iter().filter(needs_it);
     let by_setting = by_setting.map(|shard| format!("{} would take no writes: see `cairn-admin status`", shard.name()));
     cluster.shards.iter().chain(&cluster.metadata).filter_map(reason).chain(by_setting).collect()
+}
+
+fn has_full_disk(cluster: &Cluster, id: &str) -> bool {
+    cluster.node(id).is_ok_and(|node| node.process.as_ref().is_some_and(|process| process.is_disk_full))
 }
 
 /// Whether one of these voters reaches enough of them to be elected by a group of `voter_count`. Both directions
@@ -249,6 +258,7 @@ fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
         let advice = match &*cluster.mode {
             "cluster" if needs_recovery => "start it; if it is lost: replace it after `cairn-admin recover`".to_owned(),
             "cluster" => format!("start it; if it is lost: `cairn-admin replace {} NEW-HOST:PORT`", short_id(&node.id)),
+            _ if node.role == "voter" && needs_recovery => "start that Sentinel".to_owned(),
             _ if node.role == "voter" => "start that Sentinel; if another one runs, it takes over the vote".to_owned(),
             _ => format!(
                 "start it; if its disk is lost, wait until another server is the master. Then run `cairn-admin replace {address} NEW-HOST:PORT`, or start it with an empty dir. Unless initial-members lists both, give it `replicaof` with that master in place of initial-members"
@@ -269,7 +279,10 @@ fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
     let process = node.process.as_ref()?;
     if process.is_disk_full {
         let advice = match &*node.role {
-            "voter" => "free space there, or stop that Sentinel, so that another one takes over the vote",
+            "voter" if needed_for_majority(cluster, node).is_empty() => {
+                "free space there, or stop that Sentinel, so that another one takes over the vote"
+            }
+            "voter" => "free space there, and keep that Sentinel running",
             _ => "free space there, or delete keys",
         };
         let problem = warning("disk", format!("the disk of {address} is full"), advice);
@@ -313,6 +326,12 @@ fn of_shard(cluster: &Cluster, shard: &Shard) -> Option<Problem> {
             format!("{name} has no master, because only the vote of a Sentinel leads it"),
             advice,
         ));
+    }
+    let is_stuck = |voter: &Replica| !voter.is_up_to_date() && has_full_disk(cluster, &voter.node);
+    let writing = voters().filter(|voter| cluster.answers(&voter.node) && !is_stuck(voter)).count();
+    if voters().any(is_stuck) && 2 * writing <= voters().count() {
+        let text = format!("{name} takes no writes, because most of its voters are down or have a full disk");
+        return Some(outage("disk", text, "start the missing nodes, or free space"));
     }
     let ready = voters().filter(|voter| voter.is_up_to_date()).count();
     let desired = cluster.wanted_voters as usize;

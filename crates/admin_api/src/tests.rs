@@ -84,6 +84,23 @@ fn disks_and_damage_are_named() {
 }
 
 #[test]
+fn a_voter_with_a_full_disk_makes_no_majority() {
+    let with_full_sentinel = |dead| {
+        let mut cluster = cluster(dead);
+        cluster.nodes[2].process = Some(Process { is_disk_full: true, ..Process::default() });
+        cluster.nodes[2].role = "voter".to_owned();
+        cluster
+    };
+    let advises_stop = |cluster: &Cluster| problems(cluster).iter().any(|it| it.advice.contains("stop that Sentinel"));
+    let (whole, mut hurt) = (with_full_sentinel(0), with_full_sentinel(1));
+    assert_eq!([0, 1, 2].map(|at| needed_for_majority(&whole, &whole.nodes[at]).len()), [1, 1, 0]);
+    assert!(advises_stop(&whole) && !advises_stop(&hurt));
+    assert!(!problems(&hurt)[0].is_outage);
+    hurt.shards[0].replicas[2].is_in_touch = false;
+    assert!(problems(&hurt)[0].is_outage);
+}
+
+#[test]
 fn a_warning_names_its_nodes_unless_all_have_it() {
     let mut cluster = cluster(0);
     let warning = |text: &str| Warning { text: text.to_owned(), ..Warning::default() };

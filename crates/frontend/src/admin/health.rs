@@ -245,22 +245,22 @@ pub(crate) fn certificate_seconds(node: &Service) -> Option<u64> {
 }
 
 fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
-    const REPLACE: &str = "repair the disk; otherwise stop the node once others serve its shards, and start it with an empty dir. If there are none, keep the dir";
+    const REPLACE: &str = "repair the disk; otherwise stop the node once `ok-to-stop` agrees, and start it with an empty dir. If it has no replicas, keep the dir";
     let (text, advice) = match fault {
         DiskFault::Stalled => ("has a disk that does not answer".to_owned(), REPLACE),
         DiskFault::Unwritable(why) => (
             format!("cannot write to its data directory: {why}"),
-            "repair the disk or the permissions; otherwise stop the node once others serve its shards, and start it \
-             with an empty dir. If there are none, keep the dir",
+            "repair the disk or the permissions; otherwise stop the node once `ok-to-stop` agrees, and start it \
+             with an empty dir. If it has no replicas, keep the dir",
         ),
         DiskFault::Damaged(why) => (
             format!("could not start again, because {why}"),
-            "start the node with an empty dir once others serve its shards; if there are none, first save its data \
+            "start the node with an empty dir once `ok-to-stop` agrees; if it has no replicas, first save its data \
              with `cairn-admin backup`. Then check the disk",
         ),
         DiskFault::Moved(path) => (
             format!("has lost {path}, which was moved, replaced or deleted"),
-            "keep the node running, and put it back; a copy will not do. Otherwise start the node with an empty dir once others serve its shards; if there are none, \
+            "keep the node running, and put it back; a copy will not do. Otherwise start the node with an empty dir once `ok-to-stop` agrees; if it has no replicas, \
              first copy its data to another server with `cairn-admin import`",
         ),
     };
