@@ -76,7 +76,7 @@ fn told_master(sentinel: u16) -> Option<u16> {
 fn await_disconnected(sentinel: u16, list: &str, dead: u16) {
     wait_for("a dead node that clients skip", || {
         let reply = crate::harness::Client::connect(sentinel).run(&format!("SENTINEL {list} {NAME}"));
-        let rows = reply.elements().iter().map(|row| row.elements().iter().map(Value::text).collect::<Vec<_>>());
+        let rows = reply.elements().into_iter().map(|row| row.elements().iter().map(Value::text).collect::<Vec<_>>());
         let healthy: Vec<_> = rows.filter(|row| !row.iter().any(|word| word.ends_with(",disconnected"))).collect();
         matches!(&healthy[..], [only] if !only.contains(&dead.to_string())).then_some(())
     });
