@@ -2,6 +2,9 @@
 
 mod leader_transfers;
 
+use std::io::Write;
+use std::net::{Shutdown, TcpStream};
+
 use rustix::process::Signal;
 
 use crate::harness::nodes::Nodes;
@@ -160,13 +163,13 @@ fn info_counts_the_keys_that_clients_wait_for() {
 fn no_element_is_popped_for_a_client_that_has_left() {
     let server = Server::start(&[]);
     let mut producers = [server.client(), server.client()];
-    // The worker's thread reads this input before it finds the close.
-    let later = wire::encode(&[b"RPUSH", b"jobs", &[0; 30_000]]);
     for round in 0..200 {
-        let mut worker = waiting(server.port, &[b"BLPOP", b"jobs", b"0"]);
-        worker.send(&later).expect("it is connected");
-        drop(worker);
-        let producer = &mut producers[round % 2];
+        let producer = &mut producers[round / 2 % 2];
+        let mut worker = TcpStream::connect(wire::local(server.port)).expect("it listens");
+        worker.write_all(b"BLPOP jobs 0\r\nDEL jobs\r\n").expect("it is connected");
+        wait_for("a blocked client", || (waiting_clients(producer) == 1).then_some(()));
+        // A mere close waits for the copy of the socket in any process that another test is starting.
+        worker.shutdown(Shutdown::Both).expect("it is connected");
         assert_eq!(producer.run("RPUSH jobs job"), Value::Integer(1));
         wait_for("a closed connection", || (waiting_clients(producer) == 0).then_some(()));
         assert_eq!(producer.run("LPOP jobs").text(), "job", "round {round}");

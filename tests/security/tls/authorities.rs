@@ -79,7 +79,7 @@ fn a_session_is_not_resumed_after_its_certificate_has_expired() {
     let authority = Authority::new();
     let server = authority.server();
     let port = open_tls(&mut server.client());
-    let configuration = "[ca]\ndefault_ca=x\n[x]\ndatabase=index\ndefault_md=sha256\npolicy=p\nx509_extensions=e\n\
+    let configuration = "[ca]\ndefault_ca=x\n[x]\ndatabase=index\ndefault_md=sha256\nserial=s\npolicy=p\nx509_extensions=e\n\
         [p]\ncommonName=supplied\n[e]\nbasicConstraints=CA:FALSE\n";
     for (file, text) in [("ca.cnf", configuration), ("index", ""), ("input", "PING\r\nQUIT\r\n")] {
         fs::write(authority.path(file), text).unwrap();
