@@ -175,9 +175,8 @@ impl TlsMaterial {
             };
             (Some(Peers { accept: Arc::new(accept), dial: nodes }), Some(outgoing))
         };
-        let clients = Arc::new(clients);
         Ok(Self {
-            clients,
+            clients: Arc::new(clients),
             client_verifier,
             peers,
             outgoing,
