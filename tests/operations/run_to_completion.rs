@@ -1,4 +1,5 @@
 //! Cheap writes wake few threads, and a pipeline takes few entries. The tests count, and measure no time.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking, also in its helpers")]
 
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

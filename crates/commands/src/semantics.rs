@@ -39,7 +39,7 @@ use resp::{ArgumentRanges, Arguments};
 
 use crate::error::CommandError;
 use crate::spec::Spec;
-use crate::table::{lookup, resolve_with};
+use crate::table::{Group, group_of, lookup, resolve_with, row_number, rows};
 
 /// A function that decides from the arguments whether a call depends on the semantics version.
 type Test = fn(Arguments<'_>) -> bool;
@@ -85,9 +85,14 @@ pub fn depends_on_semantics(raw: &[u8]) -> bool {
     resp::parse_stored(raw, &mut ArgumentRanges::default()).is_ok_and(test)
 }
 
-/// Whether [`depends_on_semantics`] is true for some calls of a core command.
-pub(crate) fn may_differ(spec: &Spec) -> bool {
-    DIFFERENT.iter().any(|(name, _)| *name == spec.container_name().unwrap_or(spec.name))
+/// Whether a write can serve no blocked client, and is the same under all semantics.
+pub fn is_plain_write(spec: &Spec) -> bool {
+    static BY_ROW: std::sync::LazyLock<Vec<bool>> = std::sync::LazyLock::new(|| {
+        let may_differ =
+            |row: &Spec| DIFFERENT.iter().any(|(name, _)| *name == row.container_name().unwrap_or(row.name));
+        rows().map(|row| matches!(group_of(row), Group::String | Group::Hash) && !may_differ(row)).collect()
+    });
+    BY_ROW.get(row_number(spec).number) == Some(&true)
 }
 
 /// Whether a command that is replayed from a Redis 8 log may succeed under `Semantics::V1`, but with a different result

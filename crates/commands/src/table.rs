@@ -199,7 +199,6 @@ struct Row {
     hash: u64,
     has_subcommands: bool,
     is_subcommand: bool,
-    is_plain_write: bool,
     position: RowNumber,
 }
 
@@ -264,7 +263,6 @@ fn table() -> &'static Table {
                 group,
                 has_subcommands,
                 is_subcommand: spec.container_name().is_some(),
-                is_plain_write: matches!(group, Group::String | Group::Hash) && !crate::semantics::may_differ(spec),
                 position: RowNumber { number, is_quick: spec.is_quick() },
             });
         }
@@ -304,11 +302,6 @@ fn find_row(name: &[u8]) -> Option<&'static Row> {
     }
     let is_exact = name.len() <= EXACT_HASH_BYTES;
     find(hash(START, name), |row| row.len() == name.len() && (is_exact || row.as_bytes().eq_ignore_ascii_case(name)))
-}
-
-/// Whether a write can serve no blocked client, and is the same under all semantics.
-pub fn is_plain_write(spec: &Spec) -> bool {
-    find_row(spec.name.as_bytes()).is_some_and(|row| row.is_plain_write)
 }
 
 /// Whether a command may add to a list, a sorted set or a stream, or rename one. Other clients may be waiting for that.

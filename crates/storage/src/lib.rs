@@ -154,7 +154,6 @@ mod group;
 mod identity;
 mod journal;
 mod keys;
-mod log_thread;
 mod marks;
 mod notes;
 mod opening;

@@ -24,12 +24,12 @@ use crate::damage::KnownDamage;
 use crate::files_thread::FilesThread;
 use crate::group::GroupState;
 use crate::identity::Identity;
-use crate::log_thread::LogThread;
 use crate::notes::Notes;
 use crate::opening::{DirectoryComponents, DirectoryLock};
 use crate::queue::{Queue, Work};
 use crate::reserve::{FreeSpace, Reserve};
 use crate::watchdog::{self, DiskHealth, Watchdog};
+use crate::writer::log_thread::LogThread;
 use crate::writer::{Shared, Writer};
 use crate::{Error, files, scan, snapshot};
 

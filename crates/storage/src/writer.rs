@@ -10,6 +10,8 @@
 //!
 //! So after a crash at any point the store holds at least what `marks` records, and everything acknowledged is durable.
 
+pub(crate) mod log_thread;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
