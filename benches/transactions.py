@@ -107,7 +107,7 @@ def print_pipelines(entry: Server, rounds: int, seconds: float) -> None:
     keys = [b"%d" % number for number in range(200)]
     pipelines = {
         "`SET`": [command(b"SET", key, b"1") for key in keys],
-        "`ZADD`": [command(b"ZADD", b"z" + key, b"1", b"1") for key in keys],
+        "`ZINCRBY`": [command(b"ZINCRBY", b"z" + key, b"1", b"1") for key in keys],
         "`SET` and `LPUSH` to one queue": [
             command(*words) for key in keys[:100] for words in ((b"SET", key, b"1"), (b"LPUSH", b"q", key))
         ],
