@@ -16,6 +16,7 @@ pub(crate) const KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5
 pub(crate) const ALTERNATIVE_NAMES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
 pub(crate) const BASIC_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.19");
 const EXTENDED_KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37");
+const NETSCAPE_TYPE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.113730.1.1");
 
 const VERSION: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
 const EXTENSIONS: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(3) };
@@ -102,6 +103,12 @@ impl<'a> Fields<'a> {
         Some(constraints.first().is_some_and(|first| first.decode_as::<bool>().unwrap_or(false)))
     }
 
+    /// Whether its `nsCertType`, the predecessor of basic constraints, says `sslCA`.
+    pub(crate) fn is_netscape_authority(&self) -> bool {
+        const SSL_CA: usize = 5;
+        self.bit(NETSCAPE_TYPE, SSL_CA) == Some(true)
+    }
+
     /// The `pathlen` of its basic constraints.
     pub(crate) fn path_length(&self) -> Option<usize> {
         let constraints = Vec::<AnyRef<'_>>::from_der(self.extension(BASIC_CONSTRAINTS)?).ok()?;
@@ -116,8 +123,13 @@ impl<'a> Fields<'a> {
 
     /// Whether its key usage allows this; `None` if it has none, which allows everything.
     pub(crate) fn allows(&self, usage: KeyUsage) -> Option<bool> {
-        let bits = BitStringRef::from_der(self.extension(KEY_USAGE)?);
-        Some(bits.is_ok_and(|bits| bits.bits().nth(usage as usize) == Some(true)))
+        self.bit(KEY_USAGE, usage as usize)
+    }
+
+    /// A bit of an extension that is a bit string; `None` if it lacks the extension.
+    fn bit(&self, id: ObjectIdentifier, position: usize) -> Option<bool> {
+        let bits = BitStringRef::from_der(self.extension(id)?);
+        Some(bits.is_ok_and(|bits| bits.bits().nth(position) == Some(true)))
     }
 
     pub(crate) fn remove_extension(&mut self, id: ObjectIdentifier) {

@@ -11,9 +11,13 @@ use pkcs8::ObjectIdentifier;
 use crate::certificate::Certificate;
 use crate::fields::{Fields, KeyUsage};
 
-const ANY_PURPOSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
-const SERVER_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
-const CLIENT_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
+/// The extended key usages that OpenSSL accepts for each purpose. `anyExtendedKeyUsage` is not among them.
+const FOR_CLIENTS: &[ObjectIdentifier] = &[ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2")]; // clientAuth
+const FOR_SERVERS: &[ObjectIdentifier] = &[
+    ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1"),      // serverAuth
+    ObjectIdentifier::new_unwrap("1.3.6.1.4.1.311.10.3.3"), // msSGC
+    ObjectIdentifier::new_unwrap("2.16.840.1.113730.4.1"),  // nsSGC
+];
 
 /// The extensions that OpenSSL accepts as critical in a CA certificate.
 const KNOWN_EXTENSIONS: &[ObjectIdentifier] = &[
@@ -51,6 +55,8 @@ pub enum AuthorityFault {
     AuthorityNotForClients,
     /// Its extended key usage lacks `serverAuth`.
     AuthorityNotForServers,
+    /// Its extended key usage lacks both.
+    AuthorityNotForTls,
     /// Its basic constraints or its key usage do not let it sign certificates.
     EndEntityUsedAsCa,
     /// The chain has more intermediate certificates than its `pathlen` allows.
@@ -70,6 +76,7 @@ impl fmt::Display for AuthorityFault {
             Self::AuthorityNotValidYet => "its CA is not valid yet",
             Self::AuthorityNotForClients => "the extended key usage of its CA lacks clientAuth",
             Self::AuthorityNotForServers => "the extended key usage of its CA lacks serverAuth",
+            Self::AuthorityNotForTls => "the extended key usage of its CA lacks serverAuth and clientAuth",
             Self::EndEntityUsedAsCa => "its issuer lacks CA:TRUE or keyCertSign",
             Self::PathLenConstraintViolated => "its chain is longer than the pathlen of a CA allows",
             Self::AuthorityRevoked => "its CA is revoked",
@@ -87,8 +94,8 @@ pub(crate) struct Limits {
     /// In seconds since 1970.
     validity: RangeInclusive<i64>,
     pub(crate) may_sign: bool,
-    /// The extended key usage; `None` allows everything.
-    purposes: Option<Vec<ObjectIdentifier>>,
+    is_for_clients: bool,
+    is_for_servers: bool,
     /// How many CAs may stand between this one and an end entity.
     path_length: Option<usize>,
     has_unknown_critical: bool,
@@ -102,11 +109,15 @@ impl Limits {
         let usage = fields.allows(KeyUsage::KeyCertSign);
         // An X.509 v1 root cannot say that it is a CA.
         let is_old_root = fields.version.is_none() && fields.is_self_issued();
-        let is_authority = fields.is_authority().unwrap_or_else(|| is_old_root || usage == Some(true));
+        let is_netscape_root = fields.is_self_issued() && fields.is_netscape_authority();
+        let is_authority = fields.is_authority().unwrap_or(is_old_root || is_netscape_root || usage == Some(true));
+        let purposes = fields.purposes();
+        let allows = |wanted: &[_]| purposes.as_ref().is_none_or(|all| all.iter().any(|one| wanted.contains(one)));
         Some(Self {
             validity: not_before..=not_after,
             may_sign: is_authority && usage != Some(false),
-            purposes: fields.purposes(),
+            is_for_clients: allows(FOR_CLIENTS),
+            is_for_servers: allows(FOR_SERVERS),
             path_length: fields.path_length(),
             has_unknown_critical: fields.has_other_critical(KNOWN_EXTENSIONS),
         })
@@ -114,17 +125,14 @@ impl Limits {
 
     /// Checks a chain in which `below_count` other CAs stand below this one. `now` is in seconds since 1970.
     pub(crate) fn check(&self, purpose: Purpose, below_count: usize, now: i64) -> Result<(), AuthorityFault> {
-        let (wanted, other_purpose) = match purpose {
-            Purpose::Client => (CLIENT_AUTH, AuthorityFault::AuthorityNotForClients),
-            Purpose::Server => (SERVER_AUTH, AuthorityFault::AuthorityNotForServers),
-        };
-        let allows = |purposes: &Vec<_>| purposes.contains(&wanted) || purposes.contains(&ANY_PURPOSE);
         match () {
             () if !self.may_sign => Err(AuthorityFault::EndEntityUsedAsCa),
             () if self.has_unknown_critical => Err(AuthorityFault::UnknownCriticalExtension),
             () if now < *self.validity.start() => Err(AuthorityFault::AuthorityNotValidYet),
             () if now > *self.validity.end() => Err(AuthorityFault::AuthorityExpired),
-            () if !self.purposes.as_ref().is_none_or(allows) => Err(other_purpose),
+            () if !self.is_for_clients && !self.is_for_servers => Err(AuthorityFault::AuthorityNotForTls),
+            () if purpose == Purpose::Client && !self.is_for_clients => Err(AuthorityFault::AuthorityNotForClients),
+            () if purpose == Purpose::Server && !self.is_for_servers => Err(AuthorityFault::AuthorityNotForServers),
             () if self.path_length.is_some_and(|most| below_count > most) => {
                 Err(AuthorityFault::PathLenConstraintViolated)
             }

@@ -7,7 +7,7 @@ use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier as _;
 
 use super::{Directory, P256};
-use crate::{Authorities, Peer, Revocations, Verifier};
+use crate::{Authorities, AuthorityFault, Peer, Revocations, Verifier};
 
 impl Directory {
     /// Writes a CA certificate that has only these extensions. An empty `issuer` makes it a root.
@@ -19,17 +19,25 @@ impl Directory {
 
     /// The verdict, in three days, on a client whose issuer is the first of `sent`, or else of `listed`.
     fn verdict_on_client(&self, listed: &str, sent: &str, revocations: Revocations) -> String {
+        self.verdict(Peer::Client, listed, sent, revocations)
+    }
+
+    fn verdict(&self, peer: Peer, listed: &str, sent: &str, revocations: Revocations) -> String {
         let mut authorities = Authorities::with_revocations(revocations);
         listed.split(' ').for_each(|name| authorities.add(&self.certificate(name).der).unwrap());
         let intermediates: Vec<_> = sent.split_whitespace().map(|name| self.certificate(name).der).collect();
-        let verifier = Verifier::new(&Arc::new(authorities), Peer::Client);
+        let verifier = Verifier::new(&Arc::new(authorities), peer);
         format!("{:?}", verifier.verify_client_cert(&self.certificate("client").der, &intermediates, in_three_days()))
     }
 
     fn openssl_accepts_client(&self, listed: &str, sent: &str) -> bool {
+        self.openssl_accepts("sslclient", listed, sent)
+    }
+
+    fn openssl_accepts(&self, purpose: &str, listed: &str, sent: &str) -> bool {
         let files = |names: &str| names.split_whitespace().flat_map(|name| [name, ".crt "]).collect::<String>();
         self.shell(&format!("cat {} > listed.pem; cat client.crt {} > sent.pem", files(listed), files(sent)));
-        let options = format!("-purpose sslclient -attime {}", in_three_days().as_secs());
+        let options = format!("-purpose {purpose} -attime {}", in_three_days().as_secs());
         let line = format!("openssl verify {options} -CAfile listed.pem -untrusted sent.pem client.crt");
         self.try_shell(&line).status.success()
     }
@@ -47,6 +55,7 @@ fn in_three_days() -> UnixTime {
 }
 
 const CA: &str = "basicConstraints=critical,CA:TRUE";
+const NO_CA: &str = "basicConstraints=CA:FALSE";
 
 #[test]
 #[ignore = "needs OpenSSL"]
@@ -63,6 +72,7 @@ fn a_ca_vouches_only_within_its_own_limits() {
     files.authority("below", "last", CA, 9);
     files.authority("signer", "root", &format!("{CA} keyUsage=critical,digitalSignature"), 9);
     files.authority("odd", "", &format!("{CA} 1.2.3.4=critical,DER:0500"), 9);
+    files.authority("netscape", "", "nsCertType=sslCA", 9);
     files.authority("app", "", "extendedKeyUsage=clientAuth", 9);
     files.shell("openssl req -x509 -config /dev/null -key old.key -subj /CN=old -days 9 -addext basicConstraints=CA:TRUE -out renewed.crt; cp old.key renewed.key");
     for (listed, sent, expected) in [
@@ -71,6 +81,7 @@ fn a_ca_vouches_only_within_its_own_limits() {
         ("apps root", "", "Ok"),
         ("last root", "", "Ok"),
         ("old renewed", "", "Ok"),
+        ("netscape", "", "Ok"),
         ("old", "", "AuthorityExpired"),
         ("orphan old", "", "AuthorityExpired"),
         ("retired root", "", "AuthorityExpired"),
@@ -87,6 +98,38 @@ fn a_ca_vouches_only_within_its_own_limits() {
         assert!(found.contains(expected), "{listed}, {sent}: {found}");
         assert_eq!(files.openssl_accepts_client(listed, sent), expected == "Ok", "{listed}, {sent}");
     }
+}
+
+#[test]
+#[ignore = "needs OpenSSL"]
+fn an_extended_key_usage_must_name_the_role_at_every_level() {
+    let files = Directory::new("purposes");
+    for usage in ["anyExtendedKeyUsage", "anyExtendedKeyUsage,clientAuth", "serverAuth", "codeSigning", "msSGC"] {
+        // webpki checks the other levels, and does not take msSGC for serverAuth.
+        for level in if usage == "msSGC" { &["root"][..] } else { &["root", "sub", "client"] } {
+            for (name, issuer, basic) in [("root", "", CA), ("sub", "root", CA), ("client", "sub", NO_CA)] {
+                let own = if name == *level { format!(" extendedKeyUsage={usage}") } else { String::new() };
+                files.authority(name, issuer, &format!("{basic}{own}"), 9);
+            }
+            for (listed, sent) in [("root", "sub"), ("sub root", "")] {
+                for (peer, purpose) in [(Peer::Client, "sslclient"), (Peer::Node, "sslserver")] {
+                    let found = files.verdict(peer, listed, sent, Revocations::default());
+                    let expected = files.openssl_accepts(purpose, listed, sent);
+                    assert_eq!(found.contains("Ok"), expected, "{usage} in {level}, {listed}, {purpose}: {found}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs OpenSSL"]
+fn a_ca_for_any_extended_key_usage_is_named_as_refused() {
+    let files = Directory::new("any");
+    files.authority("root", "", &format!("{CA} extendedKeyUsage=anyExtendedKeyUsage"), 9);
+    let mut authorities = Authorities::default();
+    authorities.add(&files.certificate("root").der).unwrap();
+    assert_eq!(authorities.faults(in_three_days()).next(), Some(Some(AuthorityFault::AuthorityNotForTls)));
 }
 
 #[test]
