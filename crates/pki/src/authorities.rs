@@ -9,10 +9,10 @@ use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnc
 use rustls::{CertificateError, DistinguishedName, OtherError};
 use webpki::{EndEntityCert, Error, VerifiedPath};
 
-use crate::end_entity::EndEntity;
 use crate::fields::{Fields, KeyUsage};
 use crate::limits::{AuthorityFault, Limits, Purpose};
 use crate::name_constraints::Names;
+use crate::presented::Presented;
 use crate::revocation::Revocations;
 
 /// The most listed CAs that are checked above the one at which a chain ends. Cross-signatures may form a cycle.
@@ -100,7 +100,7 @@ impl Authorities {
     /// Verifies the chain of a certificate, and that all its certificates allow the purpose.
     pub(crate) fn verify(
         &self,
-        end_entity: &EndEntity<'_>,
+        end_entity: &Presented<'_>,
         intermediates: &[CertificateDer<'_>],
         purpose: Purpose,
         now: UnixTime,
@@ -109,14 +109,16 @@ impl Authorities {
             return Err(CertificateError::Revoked.into());
         }
         let certificate = EndEntityCert::try_from(&end_entity.der).map_err(refusal)?;
-        let algorithms = end_entity.algorithms();
+        let presented: Vec<_> = intermediates.iter().map(|der| Presented::of_intermediate(der)).collect();
+        let intermediates: Vec<_> = presented.iter().map(|each| CertificateDer::from(&each.der[..])).collect();
+        let algorithms = end_entity.algorithms(&presented);
         let algorithms: Vec<_> = algorithms.iter().map(|each| each as &dyn SignatureVerificationAlgorithm).collect();
         let usage = match purpose {
             Purpose::Client => webpki::KeyUsage::client_auth(),
             Purpose::Server => webpki::KeyUsage::server_auth(),
         };
         let verify = |anchors: &[TrustAnchor<'_>], check: Option<&CheckPath<'_>>| {
-            certificate.verify_for_usage(&algorithms, anchors, intermediates, now, usage, None, check).map(drop)
+            certificate.verify_for_usage(&algorithms, anchors, &intermediates, now, usage, None, check).map(drop)
         };
         let pinned = self.listed.iter().position(|it| !it.limits.may_sign && *it.der == *end_entity.original);
         if pinned.is_some_and(|at| verify(&self.anchors[at..=at], None).is_ok()) {

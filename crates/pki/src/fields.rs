@@ -92,9 +92,7 @@ impl<'a> Fields<'a> {
 
     /// Whether it has a critical extension besides these.
     pub(crate) fn has_other_critical(&self, known: &[ObjectIdentifier]) -> bool {
-        let is_critical =
-            |extension: &&Vec<AnyRef<'_>>| extension.get(1).is_some_and(|flag| flag.decode_as().unwrap_or(false));
-        self.extensions.iter().filter(is_critical).any(|extension| !known.iter().any(|id| has_id(extension, *id)))
+        self.extensions.iter().any(|extension| is_critical(extension) && !known.iter().any(|id| has_id(extension, *id)))
     }
 
     /// Whether its basic constraints say `CA:TRUE`; `None` if it has none.
@@ -136,6 +134,13 @@ impl<'a> Fields<'a> {
         self.extensions.retain(|extension| !has_id(extension, id));
     }
 
+    /// Removes those of these extensions that are critical. Returns whether it had one.
+    pub(crate) fn remove_critical(&mut self, ids: &[ObjectIdentifier]) -> bool {
+        let count = self.extensions.len();
+        self.extensions.retain(|extension| !(is_critical(extension) && ids.iter().any(|id| has_id(extension, *id))));
+        self.extensions.len() < count
+    }
+
     /// Adds an extension that is not critical.
     pub(crate) fn add_extension(&mut self, id: &'a ObjectIdentifier, value: &'a [u8]) -> Option<()> {
         self.extensions.push(vec![id.into(), AnyRef::new(Tag::OctetString, value).ok()?]);
@@ -154,6 +159,10 @@ impl<'a> Fields<'a> {
         let certificate = [AnyRef::from_der(&tbs).ok()?, self.signature[0], self.signature[1]].to_der().ok()?;
         Some((certificate, tbs))
     }
+}
+
+fn is_critical(extension: &[AnyRef<'_>]) -> bool {
+    extension.get(1).is_some_and(|flag| flag.decode_as().unwrap_or(false))
 }
 
 /// Whether the fields of an extension begin with this id.

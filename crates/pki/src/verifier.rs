@@ -13,9 +13,9 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 
 use crate::authorities::Authorities;
 use crate::certificate::Certificate;
-use crate::end_entity::EndEntity;
 use crate::identity::Identity;
 use crate::limits::{AuthorityFault, Purpose};
+use crate::presented::Presented;
 use crate::provider::ALGORITHMS;
 
 /// The role that the peer must have. If its certificate has an extended key usage, that must allow the role.
@@ -91,7 +91,7 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let checks_name = self.peer != Peer::Node;
-        let end_entity = if checks_name { EndEntity::of_host(shown) } else { EndEntity::new(shown) };
+        let end_entity = if checks_name { Presented::of_host(shown) } else { Presented::new(shown) };
         self.authorities.verify(&end_entity, intermediates, self.purpose(), now)?;
         if checks_name {
             verify_server_name(&ParsedCertificate::try_from(&end_entity.der)?, host)?;
@@ -105,7 +105,7 @@ impl ServerCertVerifier for Verifier {
         shown: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, &EndEntity::new(shown).der, signed, &ALGORITHMS)
+        verify_tls12_signature(message, &Presented::new(shown).der, signed, &ALGORITHMS)
     }
 
     fn verify_tls13_signature(
@@ -114,7 +114,7 @@ impl ServerCertVerifier for Verifier {
         shown: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, &EndEntity::new(shown).der, signed, &ALGORITHMS)
+        verify_tls13_signature(message, &Presented::new(shown).der, signed, &ALGORITHMS)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -137,7 +137,7 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.authorities.verify(&EndEntity::new(shown), intermediates, self.purpose(), now)?;
+        self.authorities.verify(&Presented::new(shown), intermediates, self.purpose(), now)?;
         Ok(ClientCertVerified::assertion())
     }
 

@@ -134,6 +134,31 @@ fn a_ca_for_any_extended_key_usage_is_named_as_refused() {
 
 #[test]
 #[ignore = "needs OpenSSL"]
+fn critical_policies_are_accepted_and_other_critical_extensions_are_not() {
+    // certificatePolicies with the policy 1.2.3.
+    const POLICY: &str = "2.5.29.32=critical,DER:3006300406022a03";
+    let files = Directory::new("policies");
+    files.authority("root", "", CA, 9);
+    for (of_sub, of_client, is_accepted) in [
+        (POLICY, POLICY, true),
+        ("policyConstraints=critical,requireExplicitPolicy:0 inhibitAnyPolicy=critical,0", POLICY, true),
+        (&format!("{POLICY} 1.2.3.4=critical,DER:0500"), POLICY, false),
+        (POLICY, "1.2.3.4=critical,DER:0500", false),
+    ] {
+        files.authority("sub", "root", &format!("{CA} {of_sub}"), 9);
+        files.authority("client", "sub", &format!("{NO_CA} {of_client}"), 9);
+        let found = files.verdict_on_client("root", "sub", Revocations::default());
+        assert_eq!(found.contains("Ok"), is_accepted, "{of_sub}, {of_client}: {found}");
+        assert_eq!(files.openssl_accepts_client("root", "sub"), is_accepted, "{of_sub}, {of_client}");
+    }
+    // The signature of such an intermediate certificate is still verified.
+    files.authority("client", "sub", NO_CA, 9);
+    files.authority("root", "", CA, 9);
+    assert!(files.verdict_on_client("root", "sub", Revocations::default()).contains("BadSignature"));
+}
+
+#[test]
+#[ignore = "needs OpenSSL"]
 fn a_revoked_certificate_is_refused_anywhere_in_the_chain() {
     let files = Directory::new("revoked");
     files.authority("root", "", CA, 9);

@@ -1,6 +1,6 @@
-//! The peer's certificate, in a form that webpki parses.
+//! A certificate that the peer presents, in a form that webpki parses.
 //!
-//! webpki refuses four things that OpenSSL accepts. So webpki gets a copy of the certificate
+//! webpki refuses five things that OpenSSL accepts. So webpki gets a copy of the certificate
 //! that differs only as follows:
 //!
 //! | the certificate | the copy |
@@ -9,13 +9,15 @@
 //! | says `CA:TRUE`, and its key usage allows signatures | has no basic constraints, so it cannot be an issuer |
 //! | names its host only in the common name | has that name as its alternative name, so name constraints apply to it |
 //! | has URIs or email addresses, which a CA may constrain | lacks them; `name_constraints.rs` checks those of the original |
+//! | has critical extensions about policies, which OpenSSL does not evaluate for Redis | lacks them |
 //!
 //! webpki checks the copy like any certificate: chain, validity, constraints, extended key usage and critical
-//! extensions. It verifies the issuer's signature over the bytes of the original. Intermediate certificates are never
-//! changed.
+//! extensions. It verifies the issuer's signature over the bytes of the original. Only the last row applies to
+//! intermediate certificates.
 
 use std::net::IpAddr;
 
+use pkcs8::ObjectIdentifier;
 use pkcs8::der::asn1::AnyRef;
 use pkcs8::der::{Decode as _, Encode as _, Tag, TagNumber, Tagged as _};
 use rustls::pki_types::{AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm};
@@ -29,8 +31,15 @@ use crate::provider::ALGORITHMS;
 const DNS_NAME: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(2) };
 const IP_ADDRESS: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(7) };
 
-/// A peer's end-entity certificate, together with the copy that webpki verifies.
-pub(crate) struct EndEntity<'a> {
+const POLICY_EXTENSIONS: &[ObjectIdentifier] = &[
+    ObjectIdentifier::new_unwrap("2.5.29.32"), // certificatePolicies
+    ObjectIdentifier::new_unwrap("2.5.29.33"), // policyMappings
+    ObjectIdentifier::new_unwrap("2.5.29.36"), // policyConstraints
+    ObjectIdentifier::new_unwrap("2.5.29.54"), // inhibitAnyPolicy
+];
+
+/// A peer's certificate, together with the copy that webpki verifies.
+pub(crate) struct Presented<'a> {
     /// The certificate as the peer presented it.
     pub(crate) original: &'a [u8],
     /// The copy; or the original, if no copy is needed or none can be made.
@@ -39,7 +48,7 @@ pub(crate) struct EndEntity<'a> {
     signed: Option<(Vec<u8>, Vec<u8>)>,
 }
 
-impl<'a> EndEntity<'a> {
+impl<'a> Presented<'a> {
     /// Prepares a certificate for verification that ignores the host name.
     pub(crate) fn new(original: &'a [u8]) -> Self {
         Self::with_names(original, None)
@@ -51,8 +60,20 @@ impl<'a> EndEntity<'a> {
         Self::with_names(original, common_name_as_alternative(original).as_deref())
     }
 
+    /// Prepares an intermediate certificate.
+    pub(crate) fn of_intermediate(original: &'a [u8]) -> Self {
+        let copy = Fields::parse(original).and_then(|mut fields| {
+            fields.remove_critical(POLICY_EXTENSIONS).then(|| Self::of_fields(original, &fields))?
+        });
+        copy.unwrap_or_else(|| Self::unchanged(original))
+    }
+
     fn with_names(original: &'a [u8], names: Option<&[u8]>) -> Self {
-        Self::copy(original, names).unwrap_or_else(|| Self { original, der: original.into(), signed: None })
+        Self::copy(original, names).unwrap_or_else(|| Self::unchanged(original))
+    }
+
+    fn unchanged(original: &'a [u8]) -> Self {
+        Self { original, der: original.into(), signed: None }
     }
 
     fn copy(original: &'a [u8], names: Option<&[u8]>) -> Option<Self> {
@@ -61,7 +82,8 @@ impl<'a> EndEntity<'a> {
         let alternatives = fields.extension(ALTERNATIVE_NAMES);
         let reduced = alternatives.and_then(reduced_names);
         let names = if alternatives.is_some() { reduced.as_deref() } else { names };
-        if fields.version.is_some() && !is_authority && names.is_none() {
+        let had_policies = fields.remove_critical(POLICY_EXTENSIONS);
+        if fields.version.is_some() && !is_authority && names.is_none() && !had_policies {
             return None;
         }
         if is_authority {
@@ -76,13 +98,18 @@ impl<'a> EndEntity<'a> {
                 fields.add_extension(&ALTERNATIVE_NAMES, names)?;
             }
         }
+        Self::of_fields(original, &fields)
+    }
+
+    fn of_fields(original: &'a [u8], fields: &Fields<'_>) -> Option<Self> {
         let (der, tbs) = fields.encode()?;
         Some(Self { original, der: der.into(), signed: Some((tbs, fields.signed_bytes()?)) })
     }
 
-    /// The algorithms with which webpki has to verify the chain.
-    pub(crate) fn algorithms(&self) -> Vec<OverOriginal<'_>> {
-        ALGORITHMS.all.iter().map(|&algorithm| OverOriginal { algorithm, signed: self.signed.as_ref() }).collect()
+    /// The algorithms with which webpki has to verify the chain of this end entity.
+    pub(crate) fn algorithms<'b>(&'b self, intermediates: &'b [Presented<'b>]) -> Vec<OverOriginal<'b>> {
+        let signed: Vec<_> = intermediates.iter().chain([self]).filter_map(|each| each.signed.as_ref()).collect();
+        ALGORITHMS.all.iter().map(|&algorithm| OverOriginal { algorithm, signed: signed.clone() }).collect()
     }
 }
 
@@ -106,20 +133,18 @@ fn common_name_as_alternative(der: &[u8]) -> Option<Vec<u8>> {
     [AnyRef::new(tag, &bytes).ok()?].to_der().ok()
 }
 
-/// An algorithm that verifies the copy's signature against the bytes of the original, and all other signatures as
+/// An algorithm that verifies a copy's signature against the bytes of the original, and all other signatures as
 /// usual.
 #[derive(Debug)]
 pub(crate) struct OverOriginal<'a> {
     algorithm: &'static dyn SignatureVerificationAlgorithm,
-    signed: Option<&'a (Vec<u8>, Vec<u8>)>,
+    signed: Vec<&'a (Vec<u8>, Vec<u8>)>,
 }
 
 impl SignatureVerificationAlgorithm for OverOriginal<'_> {
     fn verify_signature(&self, public_key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        let message = match self.signed {
-            Some((copy, original)) if copy == message => original,
-            _ => message,
-        };
+        let message =
+            self.signed.iter().find(|(copy, _)| copy == message).map_or(message, |(_, original)| &original[..]);
         self.algorithm.verify_signature(public_key, message, signature)
     }
 
