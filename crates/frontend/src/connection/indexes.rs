@@ -172,7 +172,7 @@ impl Connection {
         if !self.session.proxy.is_proxy_client() && self.io.node.control.cluster().is_some() {
             let on_all =
                 |_: &Spec, arguments: Arguments<'_>, map: &ShardMap| Plan::on_all(arguments.raw(), map, Merge::Sum);
-            if self.session.call_shards(&[b"DBSIZE"], on_all, Effect::None).await != b":0\r\n" {
+            if value_of(self.session.call_shards(&[b"DBSIZE"], on_all, Effect::None).await)? != Value::Integer(0) {
                 return Ok(());
             }
         }

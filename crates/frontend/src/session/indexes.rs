@@ -35,7 +35,8 @@ impl Session {
         self.proxy.is_proxy_client() && self.node.control.cluster().is_none()
     }
 
-    /// Runs a command of this node's own on the leaders of the shards, and returns its reply in RESP2.
+    /// Runs a command of this node's own on the leaders of the shards, and returns its reply in RESP2. The command runs
+    /// in database 0, which has the documents of all indexes.
     pub(crate) async fn call_shards(
         &mut self,
         words: &[&[u8]],
@@ -50,6 +51,7 @@ impl Session {
         queue.push(spec, plan(spec, arguments, &shard_map), effect);
         self.proxy.links.get_or_insert_with(|| Box::new(BackendLinks::new(&self.node.proxy, self.client.id)));
         let (mut forwarder, mut reply) = (self.begin_forwarding(queue, Protocol::Resp2), Reply::new(Protocol::Resp2));
+        forwarder.client_context.database = 0;
         forwarder.run(0, &mut reply).await;
         self.proxy.end_forwarding(forwarder);
         reply.into_bytes()
