@@ -160,6 +160,50 @@ fn users_see_and_delete_only_their_keys_and_a_flush_of_all_shards_drops_the_inde
 }
 
 #[test]
+fn a_flush_drops_the_indexes_only_if_it_knows_that_all_shards_are_empty() {
+    let directives = [
+        "cluster-databases 2",
+        "cluster-replication-factor 1",
+        "cluster-require-full-coverage no",
+        "proxy-timeout 3000",
+    ];
+    let mut nodes = Nodes::create_with(3, 0, &directives);
+    let holder = nodes.master_of(0, "item:1");
+    run_all(&mut nodes.client(holder), &[CREATE, "HSET item:1 n 1"]);
+    let mut other = nodes.client((holder + 1) % 3);
+    run_all(&mut other, &["SELECT 1", "FLUSHALL", "SELECT 0"]);
+    assert_eq!(total(&mut other, COUNT), 1);
+
+    nodes.list[(holder + 1) % 3].kill();
+    let mut last = nodes.client(holder);
+    refuses(&mut last, "FLUSHALL", "the keys were deleted, but not the search indexes");
+    assert_eq!(last.run("DBSIZE"), Value::Integer(0));
+}
+
+#[test]
+fn a_path_over_its_limits_in_an_option_is_an_indexing_failure() {
+    const COSTLY: &str = "$..*..*..*..*..*..none";
+    let server = Server::start(&[]);
+    let client = &mut server.client();
+    run_all(client, &[&format!("JSON.SET deep $ {}1{}", "[".repeat(100), "]".repeat(100)), "JSON.SET flat $ 1"]);
+    for (option, rest) in [
+        ("FILTER", format!("!exists(@a) SCHEMA {COSTLY} AS a TAG")),
+        ("SCORE_FIELD", format!("{COSTLY} SCHEMA $.a AS a TAG")),
+        ("LANGUAGE_FIELD", format!("{COSTLY} SCHEMA $.a AS a TAG")),
+    ] {
+        run_all(client, &[&format!("FT.CREATE items ON JSON {option} {rest}")]);
+        assert_eq!(total(client, COUNT), 1, "{option}");
+        let info = client.run("FT.INFO items").elements();
+        let at =
+            info.iter().position(|name| *name == Value::Simple("Index Errors".to_owned())).expect("it has the field");
+        let errors = info[at + 1].elements();
+        assert_eq!((&errors[1], errors[5].text().as_str()), (&Value::Integer(1), "deep"), "{option}");
+        assert!(errors[3].text().starts_with(option), "{errors:?}");
+        run_all(client, &["FT.DROPINDEX items"]);
+    }
+}
+
+#[test]
 fn a_query_waits_for_its_index_and_a_slow_one_ends_at_its_timeout() {
     let mut server = Server::start(&[]);
     let client = &mut server.client();

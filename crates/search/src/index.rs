@@ -117,8 +117,7 @@ impl Index {
         planned: &mut PlannedTerms,
     ) -> Needs {
         let context = Context::of_entry(0, now_ms, 0);
-        let source = indexed_source(&self.definition, key, stored, &context);
-        let Some(Ok(content)) = source.map(|source| Content::read(&self.definition, source)) else {
+        let Ok(Some(content)) = content_of(&self.definition, key, stored, &context) else {
             return Needs::default();
         };
         let old = self.id_of(key).map(|id| self.document(id));
@@ -137,11 +136,10 @@ impl Index {
     /// more than that waits. `stored` is `None` if the key is gone.
     pub(crate) fn update(&mut self, key: &[u8], stored: Option<&IndexedKey>, now_ms: u64, room_bytes: &mut usize) {
         let (definition, context) = (Arc::clone(&self.definition), Context::of_entry(0, now_ms, 0));
-        let source = stored.and_then(|stored| indexed_source(&definition, key, stored, &context));
+        let content = stored.and_then(|stored| content_of(&definition, key, stored, &context).transpose());
         let bytes_before = self.memory().total();
         self.waiting.remove(key);
-        let is_indexed = stored.zip(source).is_some_and(|(stored, source)| {
-            let content = Content::read(&definition, source);
+        let is_indexed = stored.zip(content).is_some_and(|(stored, content)| {
             let put = content.and_then(|content| self.put(key, stored, &content, now_ms, *room_bytes));
             put.map_err(|(field, why)| self.record_failure(field, why, key, stored.revision)).is_ok()
         });
@@ -314,15 +312,19 @@ impl Memory {
     }
 }
 
-/// The value of a key, if it belongs into the index.
-fn indexed_source<'a>(
-    definition: &Definition,
+/// What the index takes from a key; `None` if the key does not belong into the index.
+fn content_of<'a>(
+    definition: &'a Definition,
     key: &[u8],
     stored: &'a IndexedKey,
     context: &'a Context,
-) -> Option<Source<'a>> {
-    let source = Source::of(&stored.value, definition.key_type, context);
-    source.filter(|source| !source.is_empty() && passes_filter(definition, key, *source))
+) -> Result<Option<Content<'a>>, (usize, Unfit)> {
+    match Source::of(&stored.value, definition.key_type, context) {
+        Some(source) if !source.is_empty() && passes_filter(definition, key, source)? => {
+            Content::read(definition, source).map(Some)
+        }
+        _ => Ok(None),
+    }
 }
 
 /// `then` has the time at which the document was indexed.

@@ -48,12 +48,15 @@ impl<'a> Content<'a> {
     pub(super) fn read(definition: &'a Definition, source: Source<'a>) -> Result<Self, (usize, Unfit)> {
         let values =
             definition.fields.iter().enumerate().map(|(at, field)| source.values(field).map_err(|why| (at, why)));
-        let load = |location: &Option<Location>| source.load(location.as_ref()?).ok()?;
-        let (language, missing_language) = match load(&definition.language_field) {
+        let load = |option, location: &Option<Location>| match location {
+            Some(location) => source.load(location).map_err(|why| option_failure(option, why)),
+            None => Ok(None),
+        };
+        let (language, missing_language) = match load("LANGUAGE_FIELD", &definition.language_field)? {
             Some(Value::Text(name)) => (Language::parse(&name).ok(), Language::missing(&name)),
             _ => (None, None),
         };
-        let score = match load(&definition.score_field) {
+        let score = match load("SCORE_FIELD", &definition.score_field)? {
             Some(Value::Text(text)) => parse_double(&text),
             Some(Value::Number(score)) => Some(score),
             _ => None,
@@ -67,14 +70,20 @@ impl<'a> Content<'a> {
     }
 }
 
-/// Whether a key passes the FILTER of an index. A filter that cannot be evaluated does not pass.
-pub(crate) fn passes_filter(definition: &Definition, key: &[u8], source: Source<'_>) -> bool {
-    let Some(filter) = &definition.filter else { return true };
+/// Whether a key passes the FILTER of an index. An expression that fails on the key's values does not pass. Fails if a
+/// value cannot be read.
+pub(super) fn passes_filter(definition: &Definition, key: &[u8], source: Source<'_>) -> Result<bool, (usize, Unfit)> {
+    let Some(filter) = &definition.filter else { return Ok(true) };
     let value = |name: &String| match definition.field(name.as_bytes()) {
-        Some((_, field)) => source.load(&field.location).ok()?.map(|value| typed(value, field)),
-        None if name == "__key" => Some(Value::text(key)),
-        None => source.load(&Location::parse(name, definition.key_type).ok()?).ok()?,
+        Some((_, field)) => source.load(&field.location).map(|value| value.map(|value| typed(value, field))),
+        None if name == "__key" => Ok(Some(Value::text(key))),
+        None => Location::parse(name, definition.key_type).map_or(Ok(None), |location| source.load(&location)),
     };
-    let values: Vec<_> = filter.expression.properties().iter().map(value).collect();
-    filter.expression.is_true(&values).unwrap_or(false)
+    let values: Result<Vec<_>, _> = filter.expression.properties().iter().map(value).collect();
+    Ok(filter.expression.is_true(&values.map_err(|why| option_failure("FILTER", why))?).unwrap_or(false))
+}
+
+/// FT.INFO counts failures by field, so the failure of an option counts for the first field.
+fn option_failure(option: &str, why: impl std::fmt::Display) -> (usize, Unfit) {
+    (0, format!("{option}: {why}").into())
 }
