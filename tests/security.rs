@@ -2,6 +2,7 @@
 
 mod acl;
 mod audit;
+mod denials;
 mod guards;
 mod masterauth;
 mod protected_mode;

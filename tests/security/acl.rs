@@ -163,6 +163,12 @@ fn replies_and_refusals_are_those_of_valkey() {
     random_calls(&valkey, &cairn);
 }
 
+fn denial_counts(client: &mut Client) -> Vec<(String, i64)> {
+    let info = client.run("INFO stats").text();
+    let fields = info.lines().filter(|line| line.starts_with("acl_")).filter_map(|line| line.split_once(':'));
+    fields.map(|(name, count)| (name.to_owned(), count.parse().expect("a number"))).collect()
+}
+
 /// ACL LOG without what differs between two servers.
 fn log_and_counts(valkey: &Valkey, cairn: &Server) {
     const REFUSED: &str = "
@@ -181,8 +187,10 @@ dan    EVAL \"return redis.pcall('get','b')\" 0
 dan    HELLO 3 AUTH dan wrong
 ";
     let told = |port: u16| {
-        play(REFUSED, port);
         let mut client = Client::connect(port);
+        // The earlier counts differ, because Valkey does not count a denied pattern of SORT.
+        let before = denial_counts(&mut client);
+        play(REFUSED, port);
         let entries = client.run("ACL LOG 20").elements();
         let entries = entries.iter().map(|entry| {
             let fields = entry.elements();
@@ -192,8 +200,8 @@ dan    HELLO 3 AUTH dan wrong
             shown.map(|pair| format!("{}={}", pair[0].text(), pair[1].text())).collect::<Vec<_>>().join(" ")
         });
         let mut told: Vec<String> = entries.collect();
-        let info = client.run("INFO stats").text();
-        told.extend(info.lines().filter(|line| line.starts_with("acl_")).map(str::to_owned));
+        let counts = denial_counts(&mut client).into_iter().zip(before);
+        told.extend(counts.map(|((name, after), (_, before))| format!("{name}:{}", after - before)));
         told
     };
     assert_eq!(told(cairn.port), told(valkey.port));

@@ -16,14 +16,14 @@ use crate::harness::{Client, Server, Value, wait_for};
 const SECRETS: [&str; 3] = ["sesame", "hush", "471147114711"];
 
 /// The lines of a file.
-fn lines(path: &Path) -> Vec<Json> {
+pub(super) fn lines(path: &Path) -> Vec<Json> {
     let text = fs::read_to_string(path).unwrap_or_default();
     let complete = text.rsplit_once('\n').map_or("", |(complete, _)| complete);
     complete.lines().map(|line| serde_json::from_str(line).unwrap_or_else(|why| panic!("{why}: {line}"))).collect()
 }
 
 /// What a line says, without times and addresses.
-fn short(line: &Json) -> String {
+pub(super) fn short(line: &Json) -> String {
     let words =
         ["event", "command", "user", "keys", "names", "arguments", "result", "error"].map(|name| match &line[name] {
             Json::Array(values) => values.iter().map(|value| value.as_str().unwrap()).collect::<Vec<_>>().join(","),

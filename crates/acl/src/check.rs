@@ -44,6 +44,9 @@ pub enum Asker {
 }
 
 impl Refusal {
+    /// The call may reach a forbidden key that no argument names, as a query or a pattern of SORT does.
+    pub const UNNAMED_KEY: Self = Self { reason: Reason::Key, position: 0 };
+
     /// Builds the error reply. Its wording depends on the context of the call (`asker`).
     pub fn error(self, user: &User, spec: &Spec, asker: Asker) -> String {
         let why = match self.reason {
@@ -85,7 +88,7 @@ impl Refusal {
     /// The name of what was refused, for ACL LOG.
     pub fn object(self, spec: &Spec, arguments: Arguments<'_>) -> Vec<u8> {
         match self.position {
-            // No argument names the denied object: it is the command itself or the selected database.
+            // No argument names the denied object: it is the command itself, the selected database or an unnamed key.
             0 => catalog().row(spec).shown_name().into_bytes(),
             position => arguments.get(position).unwrap_or_default().to_vec(),
         }

@@ -97,7 +97,7 @@ impl Setup {
         clock: &DynClock,
     ) -> Self {
         let clients = Arc::new(Clients::default());
-        let acl_log = Arc::new(AclRefusals::new(&clients, config));
+        let acl_log = Arc::new(AclRefusals::new(&clients, config, &audit));
         let stats = Arc::new(Stats::new(stats_hooks(&clients, &acl_log, &audit, config, clock)));
         configure_stats(&stats, config);
         stats.memory.set_probe(memory.sample);

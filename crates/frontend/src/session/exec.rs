@@ -182,7 +182,7 @@ impl Session {
         let shortage = self.limits.memory.shortage(&self.replica, transaction.bytes());
         let count = u32::try_from(transaction.data_count()).expect("bounded by COMMAND_BYTES_MAX");
         exchange.staged.is_tracked |= self.tracking.tracks_reads_of(&transaction);
-        self.record.audit.defer_transaction(&self.node, &self.client, &transaction, exchange.staged.len());
+        self.record.audit.defer_transaction(&self.node, &self.client, &self.login, &transaction, exchange.staged.len());
         exchange.staged.transaction(&watched, count);
         self.limits.memory.maybe_require_evaluation(&mut exchange.staged);
         let databases = self.context.open_databases();

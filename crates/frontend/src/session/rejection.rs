@@ -63,10 +63,8 @@ pub(crate) enum Rejection {
     Superseded(Box<control::Rival>),
     /// The reply would cover only the slots that have a master.
     Uncovered,
-    /// The user's rules forbid the command. Holds the NOPERM error.
+    /// The user's rules forbid the command. Holds the error.
     NoPermission(String),
-    /// A pattern of SORT may name keys that the user may not read. Holds the error.
-    SortPattern(&'static str),
     /// The subscriber mode of RESP2 does not allow this command.
     SubscriberMode(&'static Spec),
     /// A replica without a cluster sends the client to the master at this address.
@@ -82,35 +80,10 @@ pub(crate) enum Rejection {
     },
 }
 
-/// A rejection that the audit log records.
-#[derive(Clone, Copy)]
-pub(crate) enum Denial {
-    NotAuthenticated,
-    NoPermission,
-}
-
 impl Rejection {
     /// Whether the cause is the state of this node, so that the command may succeed on the shard's next leader.
     pub(super) fn is_of_this_node(&self) -> bool {
         matches!(self, Self::CutOff | Self::Loading | Self::Quarantined | Self::Superseded(_) | Self::NotApplied(_))
-    }
-
-    pub(super) fn denial(&self) -> Option<Denial> {
-        match self {
-            Self::NotAuthenticated => Some(Denial::NotAuthenticated),
-            Self::NoPermission(_) => Some(Denial::NoPermission),
-            _ => None,
-        }
-    }
-}
-
-impl Denial {
-    /// The first word of the error.
-    pub(super) fn code(self) -> &'static str {
-        match self {
-            Self::NotAuthenticated => "NOAUTH",
-            Self::NoPermission => "NOPERM",
-        }
     }
 }
 
@@ -130,7 +103,7 @@ impl fmt::Display for Rejection {
             Self::Uncovered => "CLUSTERDOWN Some slots have no master, so the reply would lack their keys",
             Self::Superseded(master) => return write!(out, "MASTERDOWN {}", superseded(master)),
             Self::NoPermission(line) | Self::Moved(line) | Self::NotApplied(line) | Self::ProxyOnly(line) => line,
-            Self::SortPattern(line) | Self::OutOfMemory(line) => line,
+            Self::OutOfMemory(line) => line,
             Self::SubscriberMode(spec) => {
                 let name = spec.name.to_ascii_lowercase();
                 return write!(

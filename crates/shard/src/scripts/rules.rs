@@ -1,7 +1,7 @@
 //! Checks which commands a script may call, and runs those that do not access data. The rules are the same whether the
 //! script runs in a log entry or as a read.
 
-use acl::{Asker, Reason};
+use acl::{Asker, Reason, Refusal};
 use bytes::Bytes;
 use commands::{
     Access, ClusterCommand, Flags, Handler, NodeCommand, PubSubCommand, ScriptCall, ScriptName, ScriptRun,
@@ -35,6 +35,8 @@ const NO_CLUSTER: &str = "ERR Can not run script on cluster, 'no-cluster' flag i
 const PUBLISHED_BYTES_MAX: usize = 64 << 20;
 /// The most ACL refusals that are recorded for one script.
 const DENIED_MAX: usize = 1000;
+const QUERY_NEEDS_ALL_KEYS: &str =
+    "NOPERM a script may run a query by label or a search only for a user who may read all keys";
 const TOO_MUCH: &str = "ERR a script publishes 64mb at most";
 const TOO_MANY_SUBSCRIPTIONS: &str = "ERR a script that writes cannot count subscribers: the node has more than 2.5 million channels, or 32mb of patterns";
 const READ_ONLY_SCRIPT: &str = "ERR Write commands are not allowed from read-only scripts.";
@@ -343,18 +345,19 @@ impl ScriptRules {
     fn check_caller(&mut self, spec: &Spec, command: Arguments<'_>) -> Result<(), ErrorLine> {
         let Some(user) = &self.caller.user else { return Ok(()) };
         let database = usize::from(self.database);
-        if let Err(refusal) = user.check(spec, command, database) {
-            if self.denied.len() < DENIED_MAX {
-                self.denied.push((refusal.reason, refusal.object(spec, command)));
-            }
-            return Err(ErrorLine::new(refusal.error(user, spec, Asker::Script)));
+        let (refusal, error) = if let Err(refusal) = user.check(spec, command, database) {
+            (refusal, ErrorLine::new(refusal.error(user, spec, Asker::Script)))
+        } else if spec.is_query() && !user.may_read_all_keys(spec, command, database) {
+            (Refusal::UNNAMED_KEY, QUERY_NEEDS_ALL_KEYS.into())
+        } else if let Some(why) = user.sort_refusal(spec, command, database) {
+            (Refusal::UNNAMED_KEY, why.into())
+        } else {
+            return Ok(());
+        };
+        if self.denied.len() < DENIED_MAX {
+            self.denied.push((refusal.reason, refusal.object(spec, command)));
         }
-        if spec.is_query() && !user.may_read_all_keys(spec, command, database) {
-            return Err(
-                "NOPERM a script may run a query by label or a search only for a user who may read all keys".into()
-            );
-        }
-        user.sort_refusal(spec, command, database).map_or(Ok(()), |why| Err(why.into()))
+        Err(error)
     }
 
     /// Writes ACL LOG and the audit log. Called once the result of the script is final.

@@ -1,4 +1,4 @@
-//! Checks passwords and the user's permissions, and records refusals in ACL LOG.
+//! Checks passwords and the user's permissions, and records refusals.
 
 use acl::{Asker, LogReason, Refusal};
 use commands::{Flags, Handler, NodeCommand, Spec};
@@ -6,7 +6,7 @@ use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Reply};
 
 use super::login::{Login, users_now};
-use crate::auth::acl_log::RefusedClient;
+use crate::auth::acl_log::{DeniedCall, RefusedClient};
 use crate::session::Session;
 use crate::session::record::audit::audit_login;
 use crate::session::rejection::Rejection;
@@ -27,7 +27,7 @@ impl Session {
         let found = users.log_in(user, password).cloned().or_else(|| of_job().filter(|job| job.accepts(password)));
         match &found {
             Some(user) => self.login.become_user(&self.client, user, version),
-            None => self.record_acl_refusal(user, LogReason::Login, command, asker_of(&self.multi)),
+            None => self.record_failed_login(user, LogReason::Login, command, asker_of(&self.multi)),
         }
         audit_login(&self.node, &self.client, user, "password", found.is_some());
         if found.is_none() {
@@ -47,21 +47,21 @@ impl Session {
                 audit_login(&self.node, &self.client, user.name(), "certificate", true);
             }
             (None, Some(name)) => {
-                self.record_acl_refusal(name.as_bytes(), LogReason::Certificate, b"tls-cert", Asker::Client);
+                self.record_failed_login(name.as_bytes(), LogReason::Certificate, b"tls-cert", Asker::Client);
                 audit_login(&self.node, &self.client, name.as_bytes(), "certificate", false);
             }
             (None, None) => (),
         }
     }
 
-    fn record_acl_refusal(&self, user: &[u8], reason: LogReason, object: &[u8], asker: Asker) {
+    fn record_failed_login(&self, user: &[u8], reason: LogReason, object: &[u8], asker: Asker) {
         self.publish_summary();
         let by = RefusedClient { client: &self.client, user, asker };
         self.node.auth.acl_log.record(by, reason, object, self.node.clock.wall_ms());
     }
 
     /// Checks the user's permission for a command, and returns the rejection if there is one. If `is_repeated` is set,
-    /// the refusal is not recorded in ACL LOG, because the command will be checked again before the client gets the
+    /// the refusal is not recorded, because the command will be checked again before the client gets the
     /// error.
     #[inline]
     pub(crate) fn user_refusal(&self, spec: &Spec, arguments: Arguments<'_>, is_repeated: bool) -> Option<Rejection> {
@@ -78,34 +78,37 @@ impl Session {
 
     fn refusal_by_rules(&self, spec: &Spec, arguments: Arguments<'_>, is_repeated: bool) -> Option<Rejection> {
         let (user, is_queued) = (self.login.user(), self.multi.queues(spec));
-        match user.check(spec, arguments, self.context.database()) {
+        let (database, asker) = (self.context.database(), asker_of(&self.multi));
+        let (refusal, error) = match user.check(spec, arguments, database) {
             // As in Valkey, the command gets the error that it is not allowed inside MULTI, instead of a permission
             // error.
-            _ if is_queued && spec.flags.contains(Flags::NO_MULTI) => None,
+            _ if is_queued && spec.flags.contains(Flags::NO_MULTI) => return None,
             // The BY and GET patterns of a queued SORT are checked later, by EXEC.
-            Ok(()) if is_queued => None,
-            Ok(()) => user.sort_refusal(spec, arguments, self.context.database()).map(Rejection::SortPattern),
-            Err(refusal) if is_repeated => {
-                Some(Rejection::NoPermission(refusal.error(user, spec, asker_of(&self.multi))))
-            }
-            Err(refusal) => Some(Rejection::NoPermission(self.deny(refusal, spec, arguments, asker_of(&self.multi)))),
+            Ok(()) if is_queued => return None,
+            Ok(()) => (Refusal::UNNAMED_KEY, user.sort_refusal(spec, arguments, database)?.to_owned()),
+            Err(refusal) => (refusal, refusal.error(user, spec, asker)),
+        };
+        if !is_repeated {
+            self.record_denial(refusal, spec, arguments, asker);
         }
+        Some(Rejection::NoPermission(error))
     }
 
-    /// Records a refusal in ACL LOG, and returns the error.
-    fn deny(&self, refusal: Refusal, spec: &Spec, arguments: Arguments<'_>, asker: Asker) -> String {
-        let reason = LogReason::Call(refusal.reason);
-        self.record_acl_refusal(self.login.user().name(), reason, &refusal.object(spec, arguments), asker);
-        refusal.error(self.login.user(), spec, asker)
+    fn record_denial(&self, refusal: Refusal, spec: &Spec, arguments: Arguments<'_>, asker: Asker) {
+        self.publish_summary();
+        let by = RefusedClient { client: &self.client, user: self.login.user().name(), asker };
+        self.node.auth.acl_log.record_denial(by, &DeniedCall::new(refusal, spec, arguments), self.node.clock.wall_ms());
     }
 
     /// Why the user may no longer run a command that was allowed when it was queued; `None` if it is still allowed.
     pub(crate) fn exec_refusal(&self, spec: &Spec, arguments: Arguments<'_>, database: usize) -> Option<String> {
         let user = self.login.user();
-        match user.check(spec, arguments, database) {
-            Err(refusal) => Some(self.deny(refusal, spec, arguments, Asker::Exec)),
-            Ok(()) => user.sort_refusal(spec, arguments, database).map(str::to_owned),
-        }
+        let (refusal, error) = match user.check(spec, arguments, database) {
+            Ok(()) => (Refusal::UNNAMED_KEY, user.sort_refusal(spec, arguments, database)?.to_owned()),
+            Err(refusal) => (refusal, refusal.error(user, spec, Asker::Exec)),
+        };
+        self.record_denial(refusal, spec, arguments, Asker::Exec);
+        Some(error)
     }
 
     /// Limits a query to the keys that the user may read, which no check of the arguments can do. `None` if the user may

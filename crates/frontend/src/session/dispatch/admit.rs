@@ -174,8 +174,8 @@ impl Session {
         }
         self.profile.set_last_command(spec);
         self.record.stats.count_refusal(&self.node, spec, exchange.reply.since(mark));
-        if let Some(denial) = rejection.denial() {
-            self.record.audit.denial(&self.node, &self.client, &self.login, spec, arguments, denial);
+        if matches!(rejection, Rejection::NotAuthenticated) {
+            self.record.audit.missing_login(&self.node, &self.client, spec, arguments);
         }
         Next::Command
     }

@@ -61,7 +61,13 @@ impl Session {
             }
         };
         let part = self.transaction_part(&transaction, &mut queued, to);
-        self.record.audit.defer_transaction(&self.node, &self.client, &transaction, exchange.outstanding());
+        self.record.audit.defer_transaction(
+            &self.node,
+            &self.client,
+            &self.login,
+            &transaction,
+            exchange.outstanding(),
+        );
         exchange.forward_queue.push_transaction(exec, part, if writes { Effect::Stored } else { Effect::None }, queued);
         if self.tracking.tracks_reads_of(&transaction) {
             exchange.forward_queue.tracks_reads = true;

@@ -1,4 +1,4 @@
-//! The audit lines of a session: its logins, its refused commands, and the commands that are audited.
+//! The audit lines of a session: its logins, and the commands that are audited.
 //!
 //! `audit_before` prepares the line before a command runs. One of three functions adds the result, once the reply is
 //! known:
@@ -9,6 +9,9 @@
 //!
 //! `queued_command` audits a command that ran in EXEC.
 //!
+//! Most denials are recorded by the check that decides them. But a shard may deny a query while it runs, and only the
+//! reply tells. So the replies of such commands take the same path, even while the audit log is off.
+//!
 //! The audit log contains the names of commands, keys, directives and users, but never a value or a secret.
 
 mod replies;
@@ -16,17 +19,18 @@ mod replies;
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use acl::Asker;
 use commands::{AclCommand, ClusterCommand, Flags, Handler, NodeCommand, Spec};
 use config::Settings;
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, parse_stored};
 
+use crate::auth::acl_log::{DeniedCall, RefusedClient};
 use crate::auth::audit::{Line, names_of_keys};
 use crate::client::registry::Client;
 use crate::error_reply::ErrorKind;
 use crate::service::Service;
 use crate::session::auth::login::Login;
-use crate::session::rejection::Denial;
 use crate::session::transaction::Transaction;
 use crate::session::{Exchange, Next, Session};
 use replies::{ErrorSource, Replies, error_source, result, with_result};
@@ -38,20 +42,24 @@ pub(crate) struct AuditState {
     settings: RefCell<Option<(u64, Arc<Settings>)>>,
     /// The audited staged commands, each with the position of its reply among the outstanding replies.
     staged: Vec<(usize, AwaitedAudit)>,
-    /// The pending audit line of the deferred command that the connection is finishing.
-    unfinished: Option<(Line, ErrorSource)>,
+    /// The deferred command that the connection is finishing.
+    unfinished: Option<Call>,
     /// The client has got a NOAUTH error. Only the first one is logged.
     had_to_log_in: bool,
     /// The audit log has a `connect` line for this client, so it also gets a `disconnect` line.
     has_begun: bool,
 }
 
-/// A command that is about to run while the audit log is on.
-pub(crate) struct PendingAudit<'a> {
-    arguments: Arguments<'a>,
+/// A command whose reply is to be recorded.
+struct Call {
     spec: &'static Spec,
-    /// The prepared audit line; `None` if the command is logged only when it is denied.
+    /// The audit line, which still lacks its result; `None` if the command is recorded only when it is denied.
     line: Option<Line>,
+}
+
+/// A [`Call`] that is about to run.
+pub(crate) struct PendingAudit {
+    call: Call,
     /// How many commands waited for their replies before this one.
     outstanding: usize,
     /// The position in the reply buffer at which the command's reply begins.
@@ -60,8 +68,7 @@ pub(crate) struct PendingAudit<'a> {
 
 /// An audited command or transaction that waits for its reply.
 enum AwaitedAudit {
-    /// The audit line of a single command, which still lacks its result.
-    Command(Line, ErrorSource),
+    Command(Call),
     /// The complete line of a held command, which keeps its place behind the earlier lines.
     Held(Line),
     /// The audited commands of a transaction, each with the position of its reply in the reply to EXEC. Their audit
@@ -112,6 +119,24 @@ impl Topic {
     }
 }
 
+impl Call {
+    /// Records the command with the result of its reply.
+    fn finish(self, node: &Service, client: &Client, login: &Login, asker: Asker, reply: &[u8]) {
+        if may_be_denied(login, self.spec) && ErrorKind::of(reply) == Some(ErrorKind::NoPermission) {
+            let by = RefusedClient { client, user: login.user().name(), asker };
+            node.auth.acl_log.record_denial(by, &DeniedCall::while_running(self.spec), node.clock.wall_ms());
+        } else if let Some(line) = self.line {
+            node.auth.audit.add(with_result(line, result(reply, error_source(self.spec))));
+        }
+    }
+}
+
+/// Whether a command that the user's rules have admitted may still be denied for the keys that it finds.
+fn may_be_denied(login: &Login, spec: &Spec) -> bool {
+    !login.user().is_unrestricted()
+        && (spec.is_query() || matches!(spec.handler, Handler::Node(NodeCommand::IndexChange)))
+}
+
 impl AuditState {
     /// Writes the audit line of a command that has run, or keeps the line until the command has its reply.
     pub(crate) fn after_command(
@@ -119,51 +144,43 @@ impl AuditState {
         node: &Service,
         client: &Client,
         login: &Login,
-        pending: PendingAudit<'_>,
+        pending: PendingAudit,
         next: &Next,
         exchange: &Exchange,
     ) {
         if next.is_repeated() {
             return;
         }
-        let PendingAudit { arguments, spec, line, outstanding, mark } = pending;
+        let PendingAudit { call, outstanding, mark } = pending;
         let reply = exchange.reply.since(mark);
-        if ErrorKind::of(reply) == Some(ErrorKind::NoPermission) {
-            return self.denial(node, client, login, Some(spec), arguments, Denial::NoPermission);
-        }
-        let Some(line) = line else { return };
-        match next {
-            Next::Deferred(_) => self.unfinished = Some((line, error_source(spec))),
-            _ if exchange.outstanding() > outstanding => {
-                self.staged.push((outstanding, AwaitedAudit::Command(line, error_source(spec))));
+        match (next, call) {
+            (Next::Deferred(_), call) => self.unfinished = Some(call),
+            (_, call) if exchange.outstanding() > outstanding => {
+                self.staged.push((outstanding, AwaitedAudit::Command(call)));
             }
-            _ if outstanding > 0 => self.staged.push((outstanding, AwaitedAudit::Held(with_result(line, ("ok", b""))))),
-            _ => node.auth.audit.add(with_result(line, result(reply, error_source(spec)))),
+            (_, Call { line: Some(line), .. }) if outstanding > 0 => {
+                self.staged.push((outstanding, AwaitedAudit::Held(with_result(line, ("ok", b"")))));
+            }
+            (_, call) => call.finish(node, client, login, Asker::Client, reply),
         }
     }
 
-    /// Audits a command that was refused with NOPERM or NOAUTH. An unknown command is not logged, because its name may
-    /// be the secret new name of a renamed command.
-    pub(crate) fn denial(
+    /// Audits the first command that was refused with NOAUTH. An unknown command is not logged, because its name may be
+    /// the secret new name of a renamed command.
+    pub(crate) fn missing_login(
         &mut self,
         node: &Service,
         client: &Client,
-        login: &Login,
         spec: Option<&Spec>,
         arguments: Arguments<'_>,
-        denial: Denial,
     ) {
-        if !node.auth.audit.is_on() {
-            return;
-        }
-        let is_logged = match denial {
-            Denial::NoPermission => true,
-            Denial::NotAuthenticated => !std::mem::replace(&mut self.had_to_log_in, true),
-        };
-        if let Some(spec) = spec.filter(|_| is_logged) {
-            let line = user_line(node, client, login, "refused").text("command", spec.name.to_ascii_lowercase());
+        if node.auth.audit.is_on()
+            && !std::mem::replace(&mut self.had_to_log_in, true)
+            && let Some(spec) = spec
+        {
+            let line = client_line(node, client, "refused").text("command", spec.name.to_ascii_lowercase());
             let line = line.list("keys", names_of_keys(spec, arguments));
-            node.auth.audit.add(line.text("result", "denied").text("error", denial.code()));
+            node.auth.audit.add(line.text("result", "denied").text("error", "NOAUTH"));
         }
     }
 
@@ -182,7 +199,7 @@ impl AuditState {
 
     /// Audits the end of the connection. A deferred command that has no reply yet is logged with the result `gone`.
     pub(crate) fn disconnect(&mut self, node: &Service, client: &Client, login: &Login) {
-        if let Some((line, _)) = self.unfinished.take() {
+        if let Some(line) = self.unfinished.take().and_then(|call| call.line) {
             node.auth.audit.add(with_result(line, ("gone", b"")));
         }
         if self.has_begun {
@@ -199,7 +216,7 @@ impl AuditState {
         for (number, awaiting) in std::mem::take(&mut self.staged) {
             let reply = replies.from(number);
             match awaiting {
-                AwaitedAudit::Command(line, errors) => node.auth.audit.add(with_result(line, result(reply, errors))),
+                AwaitedAudit::Command(call) => call.finish(node, client, login, Asker::Client, reply),
                 AwaitedAudit::Held(line) => node.auth.audit.add(line),
                 AwaitedAudit::Transaction(commands) => self.transaction(node, client, login, &commands, reply),
             }
@@ -218,21 +235,22 @@ impl AuditState {
         let (mut elements, mut ranges) = (Replies::in_array(reply), ArgumentRanges::default());
         for (number, spec, raw) in commands {
             let arguments = parse_stored(raw, &mut ranges).expect("a queued command was decoded before");
-            let Some(line) = self.line_for(node, client, login, spec, arguments) else { continue };
-            let outcome = match &mut elements {
-                Some(elements) => result(elements.from(*number), error_source(spec)),
-                None if reply.starts_with(b"-") => result(reply, ErrorSource::Server),
-                // The transaction did not run, because a watched key had changed.
-                None => ("not run", &b""[..]),
-            };
-            node.auth.audit.add(with_result(line, outcome));
+            let Some(call) = self.call(node, client, login, spec, arguments) else { continue };
+            if let Some(elements) = &mut elements {
+                call.finish(node, client, login, Asker::Exec, elements.from(*number));
+            } else if let Some(line) = call.line {
+                // Without an error, a watched key had changed.
+                let is_error = reply.starts_with(b"-");
+                let outcome = if is_error { result(reply, ErrorSource::Server) } else { ("not run", &b""[..]) };
+                node.auth.audit.add(with_result(line, outcome));
+            }
         }
     }
 
     /// Audits the deferred command that the connection has finished.
-    pub(crate) fn deferred_reply(&mut self, node: &Service, reply: &[u8]) {
-        if let Some((line, errors)) = self.unfinished.take() {
-            node.auth.audit.add(with_result(line, result(reply, errors)));
+    pub(crate) fn deferred_reply(&mut self, node: &Service, client: &Client, login: &Login, reply: &[u8]) {
+        if let Some(call) = self.unfinished.take() {
+            call.finish(node, client, login, Asker::Client, reply);
         }
     }
 
@@ -242,15 +260,12 @@ impl AuditState {
         node: &Service,
         client: &Client,
         login: &Login,
-        spec: &Spec,
+        spec: &'static Spec,
         arguments: Arguments<'_>,
         reply: &[u8],
     ) {
-        if node.auth.audit.is_on()
-            && !client.is_backend()
-            && let Some(line) = self.line_for(node, client, login, spec, arguments)
-        {
-            node.auth.audit.add(with_result(line, result(reply, error_source(spec))));
+        if let Some(call) = self.call(node, client, login, spec, arguments) {
+            call.finish(node, client, login, Asker::Exec, reply);
         }
     }
 
@@ -260,22 +275,42 @@ impl AuditState {
         &mut self,
         node: &Service,
         client: &Client,
+        login: &Login,
         transaction: &Transaction,
         number: usize,
     ) {
-        if !node.auth.audit.is_on() || client.is_backend() {
+        let is_on = node.auth.audit.is_on();
+        if client.is_backend() || !is_on && login.user().is_unrestricted() {
             return;
         }
         let mut ranges = ArgumentRanges::default();
-        let mut is_part = |spec: &Spec, raw: &[u8]| {
+        let mut has_line = |spec: &Spec, raw: &[u8]| {
             let arguments = parse_stored(raw, &mut ranges).expect("a queued command was decoded before");
             Topic::of(spec) != Topic::Command || self.is_audited(node, spec, arguments)
         };
-        let commands = transaction.proposed().enumerate().filter(|(_, (spec, raw))| is_part(spec, raw));
+        let commands = transaction.proposed().enumerate();
+        let commands = commands.filter(|(_, (spec, raw))| may_be_denied(login, spec) || is_on && has_line(spec, raw));
         let commands: Vec<_> = commands.map(|(element, (spec, raw))| (element, spec, raw.to_vec())).collect();
         if !commands.is_empty() {
             self.staged.push((number, AwaitedAudit::Transaction(commands)));
         }
+    }
+
+    /// Returns `None` if nothing about this command is recorded, whatever its reply is.
+    #[inline]
+    fn call(
+        &self,
+        node: &Service,
+        client: &Client,
+        login: &Login,
+        spec: &'static Spec,
+        arguments: Arguments<'_>,
+    ) -> Option<Call> {
+        if client.is_backend() {
+            return None;
+        }
+        let line = if node.auth.audit.is_on() { self.line_for(node, client, login, spec, arguments) } else { None };
+        (line.is_some() || may_be_denied(login, spec)).then_some(Call { spec, line })
     }
 
     /// Builds the audit line of a command, without its result. Returns `None` if the command is not audited.
@@ -325,24 +360,19 @@ impl AuditState {
 }
 
 impl Session {
-    /// Prepares the audit line of a command that is about to run. Returns `None` if the audit log is off or this is a
-    /// backend connection.
-    pub(crate) fn audit_before<'a>(
+    /// Prepares the record of a command that is about to run. Returns `None` if it needs none.
+    pub(crate) fn audit_before(
         &self,
         spec: &'static Spec,
-        arguments: Arguments<'a>,
+        arguments: Arguments<'_>,
         exchange: &Exchange,
-    ) -> Option<PendingAudit<'a>> {
-        if !self.node.auth.audit.is_on() || self.client.is_backend() {
+    ) -> Option<PendingAudit> {
+        // Queued commands are audited when EXEC runs them.
+        if self.multi.queues(spec) {
             return None;
         }
-        // Queued commands are audited when EXEC runs them.
-        let line = if self.multi.queues(spec) {
-            None
-        } else {
-            self.record.audit.line_for(&self.node, &self.client, &self.login, spec, arguments)
-        };
-        Some(PendingAudit { arguments, spec, line, outstanding: exchange.outstanding(), mark: exchange.reply.mark() })
+        let call = self.record.audit.call(&self.node, &self.client, &self.login, spec, arguments)?;
+        Some(PendingAudit { call, outstanding: exchange.outstanding(), mark: exchange.reply.mark() })
     }
 
     /// Audits a new connection. `certificate` is the name in the client's certificate.
@@ -362,11 +392,11 @@ impl Session {
 
     /// Audits the deferred command that the connection has finished.
     pub(crate) fn audit_deferred_reply(&mut self, reply: &[u8]) {
-        self.record.audit.deferred_reply(&self.node, reply)
+        self.record.audit.deferred_reply(&self.node, &self.client, &self.login, reply)
     }
 
     /// Audits a command that EXEC has run.
-    pub(crate) fn audit_queued_command(&self, spec: &Spec, arguments: Arguments<'_>, reply: &[u8]) {
+    pub(crate) fn audit_queued_command(&self, spec: &'static Spec, arguments: Arguments<'_>, reply: &[u8]) {
         self.record.audit.queued_command(&self.node, &self.client, &self.login, spec, arguments, reply)
     }
 }

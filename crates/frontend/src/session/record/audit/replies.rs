@@ -44,6 +44,7 @@ pub(super) fn result(reply: &[u8], errors: ErrorSource) -> Outcome<'_> {
     let Some(code) = error_code(reply) else { return ("ok", b"") };
     match ErrorKind::of(reply) {
         Some(ErrorKind::Uncertain) => ("uncertain", b""),
+        Some(ErrorKind::NoPermission) if errors == ErrorSource::Server => ("denied", code),
         _ if errors == ErrorSource::Server || CODES.contains(&code) => ("error", code),
         _ => ("error", b"ERR"),
     }
@@ -96,6 +97,7 @@ mod tests {
         };
         assert_eq!(code("+OK\r\n", ErrorSource::Server), "ok ");
         assert_eq!(code("-WRONGPASS no\r\n", ErrorSource::Server), "error WRONGPASS");
+        assert_eq!(code("-NOPERM no\r\n", ErrorSource::Server), "denied NOPERM");
         assert_eq!(code("-UNCERTAIN it may have\r\n", ErrorSource::Script), "uncertain ");
         assert_eq!(code("-OOM command not allowed\r\n", ErrorSource::Script), "error OOM");
         assert_eq!(code("-4711 is the number of the card\r\n", ErrorSource::Script), "error ERR");
