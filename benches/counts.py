@@ -9,16 +9,11 @@ import tempfile
 
 from cost import counters
 from servers import Figures, Server
-from setups import Load, cairn
+from setups import SMALL_VALUES, cairn
 
 RECORD = pathlib.Path(__file__).with_suffix(".json")
-LOADS = [
-    Load("SET", 1, 1, 2_000),
-    Load("SET", 50, 1, 10_000),
-    Load("SET", 50, 16, 80_000),
-    Load("GET", 50, 1, 10_000),
-    Load("GET", 50, 16, 80_000),
-]
+# Counts need fewer requests than rates, and valgrind is slow.
+LOADS = [load._replace(requests=load.requests // 5) for load in SMALL_VALUES]
 ROLES = {1: ["one server"], 3: ["leader", "follower"]}
 COLUMNS = ["instructions", "allocations", "system calls", "wake-ups"]
 ALLOCATORS = ("__rust_alloc", "__rust_alloc_zeroed", "__rust_realloc")

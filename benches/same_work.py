@@ -8,17 +8,9 @@ from collections.abc import Callable
 from functools import partial
 
 from servers import Server, running
-from setups import Load, cairn, valkey
+from setups import SMALL_VALUES, Load, cairn, valkey
 
-LOADS = [
-    Load("SET", 1, 1, 3_000),
-    Load("SET", 50, 1, 40_000),
-    Load("SET", 50, 16, 320_000),
-    Load("GET", 50, 1, 80_000),
-    Load("GET", 50, 16, 800_000),
-    Load("SET", 1, 256, 25_600, 4 << 10),
-    Load("SET", 50, 1, 8_000, 16 << 10),
-]
+LOADS = [*SMALL_VALUES, Load("SET", 1, 256, 25_600, 4 << 10), Load("SET", 50, 1, 8_000, 16 << 10)]
 
 
 def rate(load: Load, master: Server, waits: bool) -> float:

@@ -41,6 +41,15 @@ class Load(NamedTuple):
         return float(cells[-7]) / 1000 * self.depth / (self.depth + waits), float(cells[-4])
 
 
+SMALL_VALUES = [
+    Load("SET", 1, 1, 3_000),
+    Load("SET", 50, 1, 40_000),
+    Load("SET", 50, 16, 320_000),
+    Load("GET", 50, 1, 80_000),
+    Load("GET", 50, 16, 800_000),
+]
+
+
 @contextlib.contextmanager
 def in_production(master: Server) -> Iterator[None]:
     """Gives a master a memory limit and a blocked client."""
