@@ -153,7 +153,7 @@ fn an_interim_leader_is_not_ready() {
 
 #[test]
 fn a_master_that_takes_no_new_client_is_an_outage() {
-    let (mut trio, _) = trio();
+    let (trio, _) = trio();
     let leader = trio.leader();
     let admin = Admin::of([&trio.nodes[trio.others(leader)[0]]]);
     let http_port = port_of(&trio.nodes[leader], "http-port");
@@ -163,11 +163,18 @@ fn a_master_that_takes_no_new_client_is_an_outage() {
     assert!(page(http_port, "/readyz").1.contains("accepts no more connections"));
     assert_eq!(client.run("CONFIG SET maxclients 100"), Value::ok());
     admin.await_well();
+}
 
+#[test]
+fn a_master_without_file_descriptors_hands_over() {
+    let (mut trio, _) = trio();
+    let leader = trio.leader();
+    let admin = Admin::of([&trio.nodes[trio.others(leader)[0]]]);
     let process = Pid::from_raw(trio.nodes[leader].process().id().cast_signed());
     prlimit(process, Resource::Nofile, Rlimit { current: Some(3), maximum: Some(3) }).expect("it is a child");
     let _waiting = trio.nodes[leader].client();
-    admin.await_status(6, "open files");
+    trio.write_somewhere(&trio.others(leader), &[b"SET", b"key", b"value"]);
+    admin.await_status(5, "open files");
 }
 
 #[test]

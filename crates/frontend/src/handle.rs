@@ -400,6 +400,7 @@ impl Frontend {
     /// Records that a connection could not be accepted, for lack of files or memory.
     pub fn record_failed_accept(&self) {
         self.service.clients.accept_failed_ms.store(self.service.clock.wall_ms(), Ordering::Relaxed);
+        self.service.control.replicas().iter().for_each(|replica| replica.record_failed_accept());
     }
 
     /// Whether this node replicates its data from another server.

@@ -55,7 +55,7 @@ pub(crate) async fn poll(node: &ControlPlane, transport: &PeerTransport, timeout
 async fn poll_voters(replica: &Replica, transport: &PeerTransport, timeout: Duration) -> bool {
     let headroom = &replica.shard.limits.headroom;
     let status = replica.status();
-    let is_needed = || headroom.local_free_bytes() != u64::MAX || !replica.can_write();
+    let is_needed = || headroom.local_free_bytes() != u64::MAX || !replica.can_serve();
     let Some(group) = replica.group().filter(|_| status.leads() && is_needed()) else {
         replica.record_reports([]);
         headroom.record_followers(u64::MAX);

@@ -22,6 +22,16 @@ impl Replica {
         !self.shard.limits.disk.refuses_writes() && self.group().and_then(Group::disk_fault).is_none()
     }
 
+    /// Whether new clients could connect to the replica as a leader, and write.
+    pub fn can_serve(&self) -> bool {
+        self.can_write() && !self.shard.health.refuses_connections.load(Relaxed)
+    }
+
+    /// Records that the node could not accept a connection, for lack of file descriptors or memory.
+    pub fn record_failed_accept(&self) {
+        self.shard.health.has_failed_accept.store(true, Relaxed);
+    }
+
     /// Whether the last snapshot has failed, and the disk has the space for another.
     pub fn has_failed_snapshot(&self) -> bool {
         self.shard.limits.disk.has_space(0)
@@ -30,7 +40,7 @@ impl Replica {
 
     /// Whether the replica could serve all commands as a leader.
     pub fn is_fit_to_lead(&self) -> bool {
-        self.can_write() && !self.is_building_indexes() && !self.shard.checks.is_fenced()
+        self.can_serve() && !self.is_building_indexes() && !self.shard.checks.is_fenced()
     }
 
     /// On the leader: records the reports of the voters that have answered.

@@ -1,4 +1,5 @@
-//! Keeps [`DiskGauge`](crate::limits::disk::DiskGauge) up to date, and acts when the disk gets full or fails.
+//! Keeps [`DiskGauge`](crate::limits::disk::DiskGauge) up to date, and acts when the disk gets full or fails,
+//! or when the file descriptors run out.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,6 +10,9 @@ use raft::{DiskFault, Group};
 use crate::replica::Replica;
 use crate::replica::host::ReplicaHost;
 use crate::shard::Shard;
+
+/// A leader hands over once its node has failed to accept connections in this many checks in a row.
+const FAILED_ACCEPTS_MAX: u32 = 3;
 
 fn data_bytes(shard: &Shard) -> u64 {
     shard.applied.data_bytes()
@@ -57,10 +61,11 @@ pub(super) fn handle_low_space<H: ReplicaHost>(node: &Arc<H>, replica: &Arc<Repl
 pub(super) struct FaultHandler {
     fault: Option<DiskFault>,
     is_damaged: bool,
+    failed_accept_count: u32,
 }
 
 impl FaultHandler {
-    /// Logs what has changed, and keeps the leadership away from a replica that cannot write or is fenced.
+    /// Logs what has changed, and keeps the leadership away from a replica that cannot serve or is fenced.
     /// Called every second.
     pub(super) fn check<H: ReplicaHost>(&mut self, node: &Arc<H>, replica: &Arc<Replica>, group: &Group) {
         let (fault, damage) = (group.disk_fault(), group.damage());
@@ -89,6 +94,10 @@ impl FaultHandler {
             .is_directory_moved
             .store(matches!(fault, Some(DiskFault::Moved(_) | DiskFault::Damaged(_))), Ordering::Relaxed);
         self.fault = fault;
+        let health = &replica.shard.health;
+        let has_failed = health.has_failed_accept.swap(false, Ordering::Relaxed);
+        self.failed_accept_count = if has_failed { self.failed_accept_count.saturating_add(1) } else { 0 };
+        health.refuses_connections.store(self.failed_accept_count >= FAILED_ACCEPTS_MAX, Ordering::Relaxed);
         self.hand_over(node, replica, group);
     }
 
@@ -96,7 +105,7 @@ impl FaultHandler {
         let has_handed_over = &replica.shard.health.has_handed_over;
         let is_fenced = replica.shard.checks.is_fenced();
         group.withhold_snapshot(is_fenced);
-        if replica.can_write() {
+        if replica.can_serve() {
             has_handed_over.store(false, Ordering::Relaxed);
             return group.decline_leadership(is_fenced);
         }
@@ -104,7 +113,10 @@ impl FaultHandler {
         let may_transfer = replica.leads() && !replica.is_transferring_leadership() && status.voters.len() > 1;
         let transfers = may_transfer && (is_full || replica.has_fit_successor(&**node));
         if transfers && !has_handed_over.swap(true, Ordering::Relaxed) {
-            tracing::warn!("transferring leadership: the disk of the data directory is full or fails");
+            match replica.can_write() {
+                true => tracing::warn!("transferring leadership: this node cannot accept connections"),
+                false => tracing::warn!("transferring leadership: the disk of the data directory is full or fails"),
+            }
         }
         // Replicas with equal disks get nearly full together, and one of them must still lead, for reads and deletions.
         // So such a replica declines only after it has found a better one, and never an offer of a leader that serves nobody.
