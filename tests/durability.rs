@@ -1,6 +1,7 @@
 //! Acknowledged writes survive kills, power cuts, full disks and copied data directories.
 
 pub(crate) mod bad_entry;
+mod failed_writes;
 mod fsync_order;
 mod full_disk;
 mod large_values;

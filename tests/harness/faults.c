@@ -1,10 +1,12 @@
 // Loaded into a server with LD_PRELOAD. While the file $FAULT_HANG exists, its syncs hang. While the file $FAULT_CUT
-// exists, it cannot send on connections that it has opened to the port in that file.
+// exists, it cannot send on connections that it has opened to the port in that file. While the file $FAULT_FULL
+// exists, it cannot write to the files whose paths begin with the text in that file.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
@@ -25,6 +27,21 @@ static int is_cut(int fd) {
     return found == 1 && getpeername(fd, (struct sockaddr *)&peer, &length) == 0 && ntohs(peer.sin_port) == port;
 }
 
+static int is_full(int fd) {
+    char link[32], prefix[512], path[512] = "";
+    FILE *file = fopen(getenv("FAULT_FULL"), "r");
+    if (!file) return 0;
+    size_t length = fread(prefix, 1, sizeof prefix, file);
+    fclose(file);
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    return length > 0 && readlink(link, path, sizeof path - 1) > 0 && strncmp(path, prefix, length) == 0;
+}
+
+static ssize_t no_space(void) {
+    errno = ENOSPC;
+    return -1;
+}
+
 static ssize_t reset(void) {
     errno = ECONNRESET;
     return -1;
@@ -38,6 +55,14 @@ int fsync(int fd) {
 int fdatasync(int fd) {
     hang();
     return syscall(SYS_fdatasync, fd);
+}
+
+ssize_t write(int fd, const void *bytes, size_t length) {
+    return is_full(fd) ? no_space() : syscall(SYS_write, fd, bytes, length);
+}
+
+ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t offset) {
+    return is_full(fd) ? no_space() : syscall(SYS_pwrite64, fd, bytes, length, offset);
 }
 
 ssize_t send(int fd, const void *bytes, size_t length, int flags) {

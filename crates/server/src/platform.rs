@@ -131,7 +131,7 @@ pub(crate) fn start(
     start.system.create_file = data_files::creator(&config.current(), &store);
     let asked = store.clone();
     start.ask_disk_space = Box::new(move || {
-        let storage::FreeSpace { free_bytes, unfinished_bytes, is_full } = asked.free_space().ok()?;
+        let storage::FreeSpace { free_bytes, unfinished_bytes, is_full } = asked.last_free_space()?;
         Some(DiskSpace { free_bytes, unfinished_bytes, is_full })
     });
     let node = Node::start(start).context("starting the node's threads")?;

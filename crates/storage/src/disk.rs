@@ -8,6 +8,7 @@
 
 mod recovery;
 mod spares;
+mod tree;
 
 use std::fs::File;
 use std::io;
@@ -16,10 +17,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use parking_lot::RwLock;
 use raft::GroupId;
 
 pub(crate) use self::recovery::{Recovered, classify_error, is_in_sync, open_as_is, open_copy, open_replacement};
 use self::spares::{Spares, UNPINNED_MIN};
+use self::tree::SharedTree;
+pub(crate) use self::tree::TreeReader;
 use crate::journal::{Journal, Pins, Record, Relocation};
 use crate::reserve::Reserve;
 use crate::sled_thread::{SledThread, UnappliedRecords};
@@ -42,11 +46,15 @@ const CHECKPOINT_POLL: Duration = Duration::from_millis(50);
 
 /// The open journal (the write-ahead log) and the open sled database.
 pub(crate) struct Disk {
-    /// The thread that applies records to sled. It is declared BEFORE `db`, so that it is dropped first, because it
-    /// holds a handle of `db`.
+    /// The thread that applies records to sled. It is declared BEFORE `tree`, so that it is dropped first, because it
+    /// holds a handle of the tree.
     sled: SledThread,
-    db: sled::Db,
+    tree: SharedTree,
     path: PathBuf,
+    /// See [`Options::cache_bytes`].
+    cache_bytes: u64,
+    /// How often the directory was opened.
+    start: u64,
     journal: Journal,
     unapplied: UnappliedRecords,
     reserve: Arc<Reserve>,
@@ -75,13 +83,15 @@ impl Disk {
         for dir in [&path, &path.join("blobs")] {
             files::sync_dir(dir)?;
         }
-        let sled = SledThread::start(sled::Db::clone(&db), Arc::new(file), start, Arc::clone(&reserve));
+        let sled = SledThread::start(sled::Db::clone(&db), file, start, Arc::clone(&reserve));
         let mut spares = Spares::default();
         spares.has_changed = true;
         Ok(Self {
             sled: sled.map_err(|source| Error::from_io(&path, source))?,
-            db,
+            tree: Arc::new(RwLock::new(Some(db))),
             path,
+            cache_bytes: options.cache_bytes,
+            start,
             journal,
             unapplied: UnappliedRecords::default(),
             reserve,
@@ -111,11 +121,6 @@ impl Disk {
         &self.reserve
     }
 
-    /// Returns a handle of the sled tree, for readers.
-    pub(crate) fn tree(&self) -> sled::Tree {
-        sled::Tree::clone(&self.db)
-    }
-
     /// A flag that is true while sled applies a large batch.
     pub(crate) fn has_large(&self) -> Arc<AtomicBool> {
         self.sled.has_large()
@@ -125,12 +130,28 @@ impl Disk {
     pub(crate) fn write(&mut self, record: Record) -> io::Result<()> {
         // Fail if a sync of sled has failed. Nothing may be acknowledged after that, even though no write waits for
         // that sync.
-        self.sled.check()?;
+        self.call_sled(SledThread::check)?;
         if let Some((_, records)) = &mut self.withheld {
             records.push(record);
             return Ok(());
         }
         self.append(record)
+    }
+
+    /// Like [`Disk::write`], for a record that [`Disk::has_room_for`] has allowed. Returns the record instead of waiting
+    /// for free space. A part of it may be written then, so the same record must come next.
+    pub(crate) fn try_write(&mut self, mut record: Record) -> io::Result<Option<Record>> {
+        if self.sled.check().is_err() {
+            return Ok(Some(record));
+        }
+        if self.withheld.is_some() {
+            return self.write(record).map(|()| None);
+        }
+        match self.journal.append(&mut record) {
+            Err(error) if files::lacks_space(&error) => return Ok(Some(record)),
+            number => self.record_written(number?, record),
+        }
+        Ok(None)
     }
 
     /// Has the thread `sled` copy its directory.
@@ -159,10 +180,14 @@ impl Disk {
         if record.bytes() > self.journal.file_bytes() {
             self.reserve.wait_for_journal(record.bytes(), || self.journal.allocate(&record))?;
         }
-        let number = self.journal.append(&mut record)?;
+        let number = self.reserve.retry(|| self.journal.append(&mut record))?;
+        self.record_written(number, record);
+        Ok(())
+    }
+
+    fn record_written(&mut self, number: u64, record: Record) {
         self.reserve.log_grew(record.bytes());
         self.unapplied.push(number, record);
-        Ok(())
     }
 
     /// Switches the journal to another segment. If all others wait for a checkpoint, the current one grows instead, so
@@ -183,7 +208,9 @@ impl Disk {
             // The checkpoint had begun before the previous segment was full.
             self.complete_checkpoint()?;
         }
-        self.journal.turn()?;
+        // The turn would sync too, but a sync must not be repeated.
+        self.journal.sync()?;
+        self.reserve.retry(|| self.journal.turn())?;
         self.is_turn_requested = false;
         if self.journal.segments.wants_checkpoint() { self.maybe_begin_checkpoint() } else { Ok(()) }
     }
@@ -263,7 +290,7 @@ impl Disk {
             self.sync()?;
         }
         self.apply()?;
-        self.sled.wait_until_idle()
+        self.call_sled(SledThread::wait_until_idle)
     }
 
     /// Does the background work after each round of the log thread. It passes records to sled when many have
@@ -346,7 +373,7 @@ impl Disk {
     }
 
     fn await_checkpoint(&mut self) -> io::Result<()> {
-        self.sled.wait_for_sync()?;
+        self.call_sled(SledThread::wait_for_sync)?;
         if std::mem::take(&mut self.is_checkpoint_running) {
             self.journal.segments.checkpointed(self.checkpoint);
             self.spares.has_changed = true;
@@ -360,10 +387,11 @@ impl Disk {
         if self.unapplied.has_long() || self.unapplied.has_pointers() {
             self.journal.sync()?;
         }
-        match self.unapplied.records() {
-            0 => Ok(()),
-            _ => self.sled.apply(std::mem::take(&mut self.unapplied)),
+        if self.unapplied.records() == 0 {
+            return Ok(());
         }
+        let records = std::mem::take(&mut self.unapplied);
+        self.call_sled(|sled| sled.apply(records))
     }
 }
 

@@ -124,6 +124,11 @@ pub(crate) const fn free_bytes_of(stat: &rustix::fs::StatVfs) -> u64 {
     if stat.f_blocks == 0 { UNKNOWN_BYTES } else { stat.f_bavail.saturating_mul(stat.f_frsize) }
 }
 
+/// Whether an error says that the disk, a quota or `ulimit -f` has no space for a write.
+pub(crate) fn lacks_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge)
+}
+
 /// Whether an error says that too many files are open, and nothing about the disk.
 pub(crate) fn lacks_descriptors(error: &io::Error) -> bool {
     let source = error.get_ref().and_then(|inner| inner.source()?.downcast_ref()).unwrap_or(error);

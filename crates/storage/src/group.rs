@@ -62,6 +62,12 @@ impl Plan {
         std::mem::replace(&mut self.record, Record::new())
     }
 
+    /// Undoes [`Self::take`].
+    pub(crate) fn put_back(&mut self, record: Record) {
+        debug_assert!(self.is_empty());
+        self.record = record;
+    }
+
     /// Sets a key.
     pub(crate) fn insert(&mut self, key: &[u8], value: &[u8]) {
         self.record.insert(key, value);

@@ -144,7 +144,7 @@ impl Journal {
     }
 
     /// Reserves the blocks for a record that makes the current segment grow. Returns false if there is no space. A quota
-    /// does not show in the free space of a disk, and a write that fails is final.
+    /// does not show in the free space of a disk.
     pub(crate) fn allocate(&mut self, record: &Record) -> io::Result<bool> {
         if self.current.is_none() {
             self.turn()?;
@@ -161,6 +161,7 @@ impl Journal {
     }
 
     /// Appends a record, takes the payloads out of it, and returns its number. It is durable after [`Journal::sync`].
+    /// After an error the same record may be appended again.
     pub(crate) fn append(&mut self, record: &mut Record) -> io::Result<u64> {
         if self.current.is_none() {
             self.turn()?;

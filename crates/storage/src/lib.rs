@@ -102,12 +102,12 @@
 //! of the process, but not a reboot. After a reboot the log is therefore *possibly truncated*, unless it was shut down
 //! cleanly.
 //!
-//! A failed write or sync of the journal or of sled is final. Every queued and every later change fails with the error.
-//! Nothing is retried, because after a failed fsync the kernel may have dropped the pages and report success the next
-//! time.
-//!
 //! A full disk is not a fatal failure. sled gets records only while there is space for them, and otherwise the log
-//! waits for space (reserve.rs). A snapshot that does not fit is abandoned.
+//! waits for space (reserve.rs). A write that still finds none is repeated, and sled is opened again for that
+//! (disk/tree.rs). A snapshot that does not fit is abandoned.
+//!
+//! Every other failed write, and every failed sync of the journal, is final. Every queued and every later change fails
+//! with the error. After a failed fsync the kernel may have dropped the pages and report success the next time.
 //!
 //! The thread `files` reads entries, at a start and for followers that lag behind. It also writes, reads and removes
 //! snapshots. It syncs a snapshot after every MiB and truncates a removed one in steps, so that the log's syncs do not
@@ -130,8 +130,6 @@
 //!   (the key 'J' is behind the journal, or the `marks` file records more), but does not repair it.
 //! - If data is damaged that was written in the last 100 ms before a crash, the `marks` file may not record it as
 //!   durable yet. The log then looks as if it had ended earlier.
-//! - When sled shrinks its file, the blocks that are reserved after its end are free for some ms. If another program
-//!   fills the disk just then, a write of sled can fail, and the node exits. Nothing is lost.
 //! - The tree takes two to eight times the size of its live rows; only sled's own thread reclaims space.
 //!
 //! # Cutting the power in a test

@@ -28,6 +28,8 @@ pub(crate) enum Work {
     Refresh,
     /// Looks for segments of the journal that another program has truncated or deleted.
     CheckSegments,
+    /// Opens sled again if one of its own threads has found the disk full.
+    CheckSled,
     /// Passes the request on to the thread `sled`.
     CopySled(CopyRequest),
     /// Completes when everything queued before it is visible to readers.

@@ -20,7 +20,8 @@
 //!
 //! The reserved blocks become free whenever sled shrinks its file, so the sled thread keeps reserving them again
 //! ([`Reserve::refill`]), and meanwhile they are not offered to commands or to the journal. If the file system cannot
-//! reserve blocks, free space is treated as reserved, although other programs may use it up.
+//! reserve blocks, free space is treated as reserved, although other programs may use it up. A copy-on-write file system
+//! needs space even to overwrite a block. So a write may still fail, and is then repeated ([`Reserve::retry`]).
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -62,6 +63,9 @@ const RESAMPLE_AFTER: Duration = Duration::from_millis(250);
 
 /// How long the log waits before it checks the free space again.
 const WAIT: Duration = Duration::from_millis(100);
+
+/// How long the log waits before it repeats a write that has failed.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The free space on the disk of a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,40 +148,46 @@ impl Reserve {
         // If there is too little space now, blocks are reserved later.
         let _is_enough = reserve.refill_and_check(0).map_err(|source| Error::from_io(db_file, source))?;
         reserve.create_spare();
+        reserve.maybe_measure();
         Ok(reserve)
     }
 
-    /// Returns the free space that commands and snapshots may use, from a recent measurement.
-    pub(crate) fn free_space(&self) -> io::Result<FreeSpace> {
+    /// Returns the free space that commands and snapshots may use, as the store's threads have last measured it. It
+    /// does not touch the disk, which may hang. `None` if the system cannot tell.
+    pub(crate) fn last_free_space(&self) -> Option<FreeSpace> {
+        let free_bytes = self.last_sample.lock().as_ref()?.free_bytes;
+        Some(self.offer(free_bytes))
+    }
+
+    /// Measures the free space that commands and snapshots may use.
+    pub(crate) fn measure(&self) -> io::Result<FreeSpace> {
+        let (at, written_bytes) = (now(), self.written_bytes.load(Ordering::Relaxed));
+        let free_bytes = self.free_bytes_after_refill()?;
+        *self.last_sample.lock() = Some(SpaceSample { at, written_bytes, free_bytes });
+        Ok(self.offer(free_bytes))
+    }
+
+    fn maybe_measure(&self) {
         let written_bytes = self.written_bytes.load(Ordering::Relaxed);
-        let now = now();
-        let mut last_sample = self.last_sample.lock();
-        // Another thread may have taken a newer sample while this one waited for the lock.
-        let is_fresh = |sample: &&SpaceSample| {
-            now.duration_since(sample.at) < RESAMPLE_AFTER
+        // Another thread may have taken a newer sample meanwhile.
+        let is_fresh = |sample: &SpaceSample| {
+            now().duration_since(sample.at) < RESAMPLE_AFTER
                 && written_bytes.saturating_sub(sample.written_bytes) < RESAMPLE_AFTER_BYTES
         };
-        let free_bytes = match last_sample.as_ref().filter(is_fresh) {
-            Some(sample) => sample.free_bytes,
-            None => {
-                let free_bytes = self.free_bytes_after_refill()?;
-                *last_sample = Some(SpaceSample { at: now, written_bytes, free_bytes });
-                free_bytes
-            }
-        };
-        Ok(FreeSpace {
+        if !self.last_sample.lock().as_ref().is_some_and(is_fresh) {
+            // The watchdog reports a disk that fails.
+            drop(self.measure());
+        }
+    }
+
+    fn offer(&self, free_bytes: u64) -> FreeSpace {
+        FreeSpace {
             // Subtract the space left for other programs, and the space needed to refill the reserve while sled applies
             // the journal's pending records.
             free_bytes: free_bytes.saturating_sub(LEFT_FREE_BYTES + self.bytes / 4),
             unfinished_bytes: self.unfinished_bytes.load(Ordering::Relaxed),
             is_full: self.is_full.load(Ordering::Relaxed),
-        })
-    }
-
-    /// Like [`Self::free_space`], but always measures the disk again.
-    pub(crate) fn current_free_space(&self) -> io::Result<FreeSpace> {
-        *self.last_sample.lock() = None;
-        self.free_space()
+        }
     }
 
     /// Whether the log waits for free space.
@@ -212,6 +222,7 @@ impl Reserve {
     /// Counts bytes that were written to the log.
     pub(crate) fn log_grew(&self, bytes: u64) {
         self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.maybe_measure();
     }
 
     /// Allows a snapshot to write this many more bytes, or returns an error if the disk has too little space.
@@ -223,7 +234,9 @@ impl Reserve {
         }
         self.unfinished_bytes.fetch_add(bytes, Ordering::Relaxed);
         // The sample would count these bytes as free, although they are counted as written too.
-        *self.last_sample.lock() = None;
+        if let Some(sample) = &mut *self.last_sample.lock() {
+            sample.free_bytes = sample.free_bytes.saturating_sub(bytes);
+        }
         Ok(())
     }
 
@@ -279,25 +292,52 @@ impl Reserve {
         Claim { reserve: self, left_bytes: SLED_AMPLIFICATION * bytes }
     }
 
+    /// Frees the space that is claimed for long records, which sled is about to get from the journal.
+    pub(crate) fn release_claims(&self) {
+        let left_bytes = *self.claimed_bytes.lock();
+        drop(Claim { reserve: self, left_bytes });
+    }
+
+    /// Repeats `write` for as long as it lacks space or a file descriptor. It must write all of its bytes each time: a
+    /// sync alone would succeed although the kernel has dropped the pages of the failed one.
+    pub(crate) fn retry<T>(&self, mut write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        let is_shortage = |error: &io::Error| files::lacks_space(error) || files::lacks_descriptors(error);
+        let mut result = write();
+        if let Some(error) = result.as_ref().err().filter(|error| is_shortage(error)) {
+            tracing::error!(%error, "a write to {} has failed, and is repeated", self.dir.display());
+            while result.as_ref().is_err_and(is_shortage) {
+                self.pause_while_full(RETRY_AFTER)?;
+                result = write();
+            }
+            self.end_wait();
+        }
+        result
+    }
+
     fn wait_until(&self, mut has_space: impl FnMut() -> io::Result<bool>) -> io::Result<()> {
-        loop {
-            if has_space()? {
-                if self.is_full.swap(false, Ordering::Relaxed) {
-                    tracing::info!("the disk of {} has free space again", self.dir.display());
-                }
-                return Ok(());
-            }
-            if !self.is_full.swap(true, Ordering::Relaxed) {
-                tracing::error!(
-                    "the disk of {} is full: the log and all writes wait for free space",
-                    self.dir.display()
-                );
-            }
-            if self.is_closing.load(Ordering::Relaxed) {
-                let why = "the disk is full; the journal keeps the last changes for the next start";
-                return Err(io::Error::new(io::ErrorKind::StorageFull, why));
-            }
-            files::pause(WAIT);
+        while !has_space()? {
+            self.pause_while_full(WAIT)?;
+        }
+        self.end_wait();
+        Ok(())
+    }
+
+    fn pause_while_full(&self, pause: Duration) -> io::Result<()> {
+        if !self.is_full.swap(true, Ordering::Relaxed) {
+            tracing::error!("the disk of {} is full: the log and all writes wait for free space", self.dir.display());
+        }
+        if self.is_closing.load(Ordering::Relaxed) {
+            let why = "the disk is full; the journal keeps the last changes for the next start";
+            return Err(io::Error::other(why));
+        }
+        self.maybe_measure();
+        files::pause(pause);
+        Ok(())
+    }
+
+    fn end_wait(&self) {
+        if self.is_full.swap(false, Ordering::Relaxed) {
+            tracing::info!("the disk of {} has free space again", self.dir.display());
         }
     }
 
@@ -311,6 +351,7 @@ impl Reserve {
     pub(crate) fn refill(&self) {
         // Ignore an error here, because the next write reports it.
         let _is_enough = self.refill_and_check(0);
+        self.maybe_measure();
     }
 
     /// Preallocates blocks after the end of sled's file, as far as free space allows. Returns whether half of that
@@ -457,6 +498,6 @@ mod tests {
         assert_eq!(reserve.missing_bytes().unwrap(), 3 << 20);
         // Other tests change the free space. So the reserve must be larger than the disk to give a known result.
         reserve.bytes = 2 * files::free_bytes(&dir.data()).unwrap();
-        assert_eq!(reserve.current_free_space().unwrap().free_bytes, 0);
+        assert_eq!(reserve.measure().unwrap().free_bytes, 0);
     }
 }

@@ -236,11 +236,27 @@ pub(crate) struct SledThread {
 impl SledThread {
     /// Starts the thread. `file` is sled's file. `start` is the start number (how often the directory was opened), for
     /// [`UnappliedRecords::apply`].
-    pub(crate) fn start(db: sled::Db, file: Arc<File>, start: u64, reserve: Arc<Reserve>) -> io::Result<Self> {
-        let shared = Arc::new(Shared::default());
-        let theirs = Arc::clone(&shared);
-        let thread = crate::store::spawn("sled", move || run(&theirs, &db, &file, start, &reserve))?;
-        Ok(Self { shared, thread: Some(thread) })
+    pub(crate) fn start(db: sled::Db, file: File, start: u64, reserve: Arc<Reserve>) -> io::Result<Self> {
+        let mut handle = Self { shared: Arc::default(), thread: None };
+        handle.restart(db, file, start, reserve)?;
+        Ok(handle)
+    }
+
+    /// Starts the thread again after [`Self::stop`], and forgets its error.
+    pub(crate) fn restart(&mut self, db: sled::Db, file: File, start: u64, reserve: Arc<Reserve>) -> io::Result<()> {
+        *self.shared.state.lock() = JobQueue::default();
+        let shared = Arc::clone(&self.shared);
+        self.thread = Some(crate::store::spawn("sled", move || run(&shared, &db, &file, start, &reserve))?);
+        Ok(())
+    }
+
+    /// Ends the thread after the queued jobs.
+    pub(crate) fn stop(&mut self) {
+        self.shared.state.lock().is_closing = true;
+        self.shared.work.notify_one();
+        if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
+            tracing::error!("the thread that writes to sled panicked");
+        }
     }
 
     /// Queues records. Waits while the queue is full.
@@ -319,11 +335,7 @@ impl SledThread {
 
 impl Drop for SledThread {
     fn drop(&mut self) {
-        self.shared.state.lock().is_closing = true;
-        self.shared.work.notify_one();
-        if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("the thread that writes to sled panicked");
-        }
+        self.stop();
     }
 }
 

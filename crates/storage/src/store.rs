@@ -21,6 +21,7 @@ use tokio::sync::{oneshot, watch};
 use verifier::SledVerifier;
 
 use crate::damage::KnownDamage;
+use crate::disk::TreeReader;
 use crate::files_thread::FilesThread;
 use crate::group::GroupState;
 use crate::identity::Identity;
@@ -79,9 +80,7 @@ struct Inner {
     shared: Arc<Shared>,
     log: Arc<LogThread>,
     identity: Identity,
-    /// The sled tree, for readers. `None` once the store is closed, because sled's file stays locked as long as a
-    /// handle exists.
-    tree: Mutex<Option<sled::Tree>>,
+    tree: TreeReader,
     raft: PathBuf,
     journal: PathBuf,
     snapshots: PathBuf,
@@ -109,7 +108,7 @@ impl Store {
             invalidations: AtomicU64::new(0),
             failure: watch::Sender::new(None),
         });
-        let (tree, raft) = (Mutex::new(Some(disk.tree())), disk.path().to_path_buf());
+        let (tree, raft) = (disk.reader(), disk.path().to_path_buf());
         let (has_large, journal) = (disk.has_large(), disk.journal_dir().to_path_buf());
         let reserve = Arc::clone(disk.reserve());
         let files = FilesThread::start(Arc::clone(&reserve))?;
@@ -193,20 +192,18 @@ impl Store {
         self.0.shared.on_sync.get_or_init(|| Box::new(record));
     }
 
-    /// The free space on the disk.
+    /// The free space on the disk, at most half a second or one MiB of log ago. It never waits for the disk. `None` if the
+    /// system cannot tell.
+    pub fn last_free_space(&self) -> Option<FreeSpace> {
+        self.0.reserve.last_free_space()
+    }
+
+    /// Measures the free space on the disk.
     ///
     /// # Errors
     /// If the system cannot tell the free space.
     pub fn free_space(&self) -> io::Result<FreeSpace> {
-        self.0.reserve.free_space()
-    }
-
-    /// Like [`Self::free_space`], but always measures the disk again.
-    ///
-    /// # Errors
-    /// If the system cannot tell the free space.
-    pub fn current_free_space(&self) -> io::Result<FreeSpace> {
-        self.0.reserve.current_free_space()
+        self.0.reserve.measure()
     }
 
     /// Shuts down cleanly: makes everything that was queued durable, marks the shutdown as clean, and ends the log
@@ -241,12 +238,13 @@ impl Store {
         if from >= to {
             return Ok(Vec::new());
         }
-        let tree = self.0.tree.lock().clone().ok_or_else(stopping)?;
-        let (raft, journal) = (self.0.raft.clone(), self.0.journal.clone());
+        let (tree, raft, journal) = (self.0.tree.clone(), self.0.raft.clone(), self.0.journal.clone());
         let read = move || {
-            scan::read((&tree, &journal), group, from, to, max_bytes).map_err(|error| match error.kind() {
-                io::ErrorKind::InvalidData => Error::damaged(&raft, error.to_string()).into(),
-                _ => error,
+            tree.read(|tree| scan::read((tree, &journal), group, from, to, max_bytes)).map_err(|error| {
+                match error.kind() {
+                    io::ErrorKind::InvalidData => Error::damaged(&raft, error.to_string()).into(),
+                    _ => error,
+                }
             })
         };
         self.0.files.run(read).await
@@ -258,7 +256,6 @@ impl Inner {
         // Close the reserve BEFORE the log thread is joined, because that thread may be waiting for free space.
         self.reserve.close();
         self.shared.queue.close();
-        self.tree.lock().take();
         let Some(thread) = self.log_thread.lock().take() else { return };
         // Do not join from the log thread itself, where a completion callback may drop the last handle.
         if thread.thread().id() != std::thread::current().id() && thread.join().is_err() {
@@ -278,7 +275,7 @@ fn expected_snapshot(shared: &Shared, group: GroupId) -> Option<LogId> {
     shared.groups.lock().get(&group)?.as_ref().ok()?.snapshot
 }
 
-fn stopping() -> io::Error {
+pub(crate) fn stopping() -> io::Error {
     io::Error::other("the store is stopping")
 }
 
@@ -348,6 +345,10 @@ impl LogStore for Store {
             let before = invalidations();
             match self.read_once(group, from..to, max_bytes).await {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData && invalidations() != before => (),
+                // The next read waits until the log thread has opened sled again.
+                Err(error) if files::lacks_space(&error) => {
+                    self.0.shared.queue.push(Work::CheckSled).map_err(|_| stopping())?;
+                }
                 Err(error) if invalidations() == before && self.held_range(group).contains(&from) => {
                     self.0.shared.damage.record_log(
                         group,

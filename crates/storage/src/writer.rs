@@ -27,6 +27,7 @@ use crate::damage::KnownDamage;
 use crate::disk::Disk;
 use crate::files_thread::FilesThread;
 use crate::group::{GroupState, Plan};
+use crate::journal::Record;
 use crate::keys::{self, KeyKind};
 use crate::marks::{GROUPS_MAX, Marks};
 use crate::queue::{Queue, ROUND_CHANGES_MAX, Work};
@@ -90,6 +91,8 @@ pub(crate) struct Writer {
     /// The first failure. Nothing is written after it, and every change fails with it.
     pub(crate) failed: Option<(io::ErrorKind, String)>,
     plan: Plan,
+    /// A round whose record is planned, and which only the log thread may finish, because it may wait for free space.
+    postponed: Option<Round>,
     /// Groups with changes that were written and not yet synced.
     unsynced: BTreeSet<GroupId>,
     /// Groups whose commit index was not written yet.
@@ -105,6 +108,14 @@ pub(crate) struct Writer {
     written: usize,
     /// How many bytes the journal has got since its last sync.
     unsynced_bytes: u64,
+}
+
+/// Which thread runs a round.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Thread {
+    Log,
+    /// The thread of an append. It has clients, so it must not wait for free space.
+    Inline,
 }
 
 /// What the log thread must still do for the batch of changes that it has taken from the queue.
@@ -131,6 +142,7 @@ impl Writer {
             files,
             failed: None,
             plan: Plan::new(),
+            postponed: None,
             unsynced: BTreeSet::new(),
             pending_commit_indexes: BTreeSet::new(),
             sync_due: None,
@@ -170,17 +182,28 @@ impl Writer {
         due.map(|due| due.saturating_duration_since(now()).min(LAZY))
     }
 
+    /// Whether the next call of [`Self::round`] finishes an earlier round. It takes no new work then.
+    pub(crate) const fn has_postponed_round(&self) -> bool {
+        self.postponed.is_some()
+    }
+
     /// Does the work, and returns the function that acknowledges it.
-    pub(crate) fn round(&mut self, work: Vec<Work>) -> impl FnOnce() + use<> {
-        let idle = work.is_empty();
-        let mut round = Round::default();
+    pub(crate) fn round(&mut self, work: Vec<Work>, thread: Thread) -> impl FnOnce() + use<> {
+        assert!(work.is_empty() || !self.has_postponed_round());
+        let mut idle = work.is_empty() && !self.has_postponed_round();
+        let mut round = self.postponed.take().unwrap_or_default();
+        let began = now();
         for work in work {
             self.take(work, &mut round);
+        }
+        if thread == Thread::Inline && self.failed.is_none() && (round.marks_first || !self.try_write_plan()) {
+            self.postponed = Some(std::mem::take(&mut round));
+            idle = true;
         }
         let result = match &self.failed {
             Some((kind, why)) => Err(io::Error::new(*kind, why.clone())),
             None if idle => Ok(()),
-            None => self.commit(&mut round),
+            None => self.commit(&mut round, began),
         };
         if let Err(error) = &result {
             self.fail(error);
@@ -224,6 +247,8 @@ impl Writer {
                     self.shared.record_damaged_logs(&damage.into());
                 }
             }
+            Work::CheckSled if self.failed.is_some() => {}
+            Work::CheckSled => self.disk.check_sled().unwrap_or_else(|error| self.fail(&error)),
             Work::CopySled(request) => self.disk.copy_sled(request),
             Work::Barrier(barrier) => round.barriers.push(barrier),
         }
@@ -306,14 +331,14 @@ impl Writer {
     /// Removes all keys of a group. It searches by prefix, so that it also works for a damaged group.
     fn forget(&mut self, group: GroupId, round: &mut Round) -> io::Result<()> {
         // Apply all pending changes to sled first, so that the prefix scan finds their keys too.
-        self.commit(round)?;
-        self.disk.make_readable()?;
+        self.commit(round, now())?;
+        let keys = self.disk.keys_with_prefix(&keys::group_key(KeyKind::Entry, group))?;
         self.shared.groups.lock().remove(&group);
         self.shared.damage.forget(group);
         self.pending_commit_indexes.remove(&group);
         self.unsynced.remove(&group);
-        for key in self.disk.tree().scan_prefix(keys::group_key(KeyKind::Entry, group)).keys() {
-            self.plan.remove(&key?);
+        for key in keys {
+            self.plan.remove(&key);
         }
         for kind in KeyKind::PER_GROUP {
             self.plan.remove(&keys::group_key(kind, group));
@@ -321,16 +346,15 @@ impl Writer {
         round.marks_first |= self.marks.groups.remove(&group).is_some();
         round.needs_sync = true;
         round.purges.push((group, u64::MAX));
-        self.commit(round)?;
+        self.commit(round, now())?;
         snapshot::remove_all(&self.snapshots, group, &self.files)
     }
 
     /// Writes the planned record, and syncs it if a change in it needs that.
-    fn commit(&mut self, round: &mut Round) -> io::Result<()> {
+    fn commit(&mut self, round: &mut Round, began: Instant) -> io::Result<()> {
         if std::mem::take(&mut round.marks_first) {
             self.write_marks()?;
         }
-        let began = now();
         self.write_plan()?;
         if std::mem::take(&mut round.needs_sync) {
             self.sync()?;
@@ -353,15 +377,29 @@ impl Writer {
 
     /// Writes the planned changes, together with the commit indexes that waited for a record.
     fn write_plan(&mut self) -> io::Result<()> {
+        self.take_record().map_or(Ok(()), |record| self.disk.write(record))
+    }
+
+    /// Like [`Self::write_plan`], but returns false instead of waiting for free space.
+    fn try_write_plan(&mut self) -> bool {
+        match self.take_record().map_or(Ok(None), |record| self.disk.try_write(record)) {
+            Ok(None) => (),
+            Ok(Some(record)) => self.plan.put_back(record),
+            Err(error) => self.fail(&error),
+        }
+        self.plan.is_empty()
+    }
+
+    fn take_record(&mut self) -> Option<Record> {
         if self.plan.is_empty() {
-            return Ok(());
+            return None;
         }
         self.plan_committed();
         let record = self.plan.take();
         // Cap what one large entry adds to `written`, because its keys are later removed all at once too.
         self.written += record.insertion_count().min(ROUND_CHANGES_MAX);
         self.unsynced_bytes += record.bytes();
-        self.disk.write(record)
+        Some(record)
     }
 
     fn plan_committed(&mut self) {
@@ -396,7 +434,7 @@ impl Writer {
 
     fn write_marks(&mut self) -> io::Result<()> {
         self.marks_stale = false;
-        self.marks.write().map_err(io::Error::from)
+        self.disk.reserve().retry(|| Ok(self.marks.write()?))
     }
 
     /// Does the background work: removes purged keys, frees segments of the journal, writes the `marks` file and commit
@@ -531,8 +569,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Records the first failure. A failed write or sync is never retried: the kernel may have dropped the data and
-    /// report success next time.
+    /// Records the first failure. A failed sync is never retried: the kernel may have dropped the data and report success
+    /// next time.
     fn fail(&mut self, error: &io::Error) {
         if self.failed.is_none() {
             tracing::error!(%error, "the log failed: nothing more is written");

@@ -93,7 +93,7 @@ impl NewFile for TempFile {
         let aside = self.path_for_unknown();
         let replaced = fs::metadata(&self.new.path).ok().filter(|_| aside.is_none());
         let replaced_bytes = replaced.map_or(0, |replaced| replaced.len());
-        if self.store.current_free_space()?.free_bytes + replaced_bytes < free_bytes_min {
+        if self.store.free_space()?.free_bytes + replaced_bytes < free_bytes_min {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "it would leave no space for the next snapshot"));
         }
         if let Some(aside) = aside {

@@ -73,6 +73,22 @@ impl Recovered {
     }
 }
 
+/// Opens sled again while the store runs, and makes it hold the journal's records up to number `last`, durably. Returns
+/// it with its file.
+pub(super) fn reopen(path: &Path, journal_dir: &Path, cache_bytes: u64, last: u64) -> Result<(sled::Db, File), Error> {
+    // After a failed sync, the page cache may hold what the disk lacks.
+    files::evict_cache(path);
+    let db = open_or_repair(path, cache_bytes)?;
+    let (held, start) = read_held(&db, path)?;
+    let found = replay(journal_dir, path, held, start, &db)?;
+    if found != last {
+        return Err(Error::damaged(path, format!("with the journal it ends at record {found} instead of {last}")));
+    }
+    db.flush().map_err(|error| classify_error(path, error))?;
+    let file = File::open(path.join("db")).and_then(|file| file.sync_all().map(|()| file));
+    Ok((db, file.map_err(|source| Error::from_io(path, source))?))
+}
+
 /// Applies the journal records with a number `> held` to sled, and returns the number of the last one.
 fn replay(dir: &Path, raft: &Path, held: u64, start: u64, db: &sled::Db) -> Result<u64, Error> {
     let mut batch = Batch::default();

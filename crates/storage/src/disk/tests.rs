@@ -31,10 +31,10 @@ fn write(disk: &mut Disk, key: u64, length: usize) {
 
 /// Counts the keys, and checks that they begin at 0 without a gap and that each has the second key of its record.
 fn count(disk: &Disk) -> u64 {
-    let keys: Vec<_> = disk.db.scan_prefix(b"K").keys().map(Result::unwrap).collect();
+    let keys: Vec<_> = disk.tree().scan_prefix(b"K").keys().map(Result::unwrap).collect();
     let count = keys.len() as u64;
     assert!(keys.iter().zip(0_u64..).all(|(key, expected)| key[1..] == expected.to_be_bytes()));
-    let newest = disk.db.get(b"newest").unwrap().map(|value| value.to_vec());
+    let newest = disk.tree().get(b"newest").unwrap().map(|value| value.to_vec());
     assert_eq!(newest, count.checked_sub(1).map(|last| last.to_be_bytes().to_vec()));
     count
 }
@@ -174,9 +174,9 @@ fn a_directory_without_a_journal_gets_one() {
     (0..3).for_each(|key| write(&mut disk, key, 10));
     disk.close().unwrap();
     // Recreate a directory of format version 1.
-    disk.db.insert(keys::FORMAT_KEY, keys::encode_format(1)).unwrap();
-    disk.db.remove(keys::HELD_KEY).unwrap();
-    disk.db.flush().unwrap();
+    disk.tree().insert(keys::FORMAT_KEY, keys::encode_format(1)).unwrap();
+    disk.tree().remove(keys::HELD_KEY).unwrap();
+    disk.tree().flush().unwrap();
     drop(disk);
     fs::remove_dir_all(dir.data().join("journal")).unwrap();
     let mut disk = open(&dir);
@@ -186,7 +186,7 @@ fn a_directory_without_a_journal_gets_one() {
     let killed = dir.copy();
     assert_eq!(count(&open(&killed)), 4);
     assert_eq!(
-        read_format(&disk.db, &disk.path).unwrap(),
+        read_format(&disk.tree(), &disk.path).unwrap(),
         Some(keys::FORMAT_WITHOUT_POINTERS),
         "the version before refuses it now"
     );
@@ -268,8 +268,8 @@ fn spare_segments_are_removed_when_they_were_not_needed_for_a_minute() {
 fn a_newer_layout_is_refused() {
     let dir = TestDir::new();
     let disk = open(&dir);
-    disk.db.insert(keys::FORMAT_KEY, keys::encode_format(keys::FORMAT + 1)).unwrap();
-    disk.db.flush().unwrap();
+    disk.tree().insert(keys::FORMAT_KEY, keys::encode_format(keys::FORMAT + 1)).unwrap();
+    disk.tree().flush().unwrap();
     drop(disk);
     let error = Recovered::open(&options(&dir), false, false).err().unwrap();
     assert!(matches!(error, Error::Newer { .. }), "{error}");
@@ -294,9 +294,9 @@ fn a_long_record_of_which_sled_has_a_part_is_completed_at_the_next_start() {
         steps += 1;
         if steps < 3 { Ok(()) } else { Err(io::Error::other("the power is cut")) }
     };
-    sled_thread::apply_long(&disk.db, (1, 1), &body, crash).unwrap_err();
-    disk.db.flush().unwrap();
-    assert!((1..PARTS as usize).contains(&disk.db.scan_prefix(b"K").count()));
+    sled_thread::apply_long(&disk.tree(), (1, 1), &body, crash).unwrap_err();
+    disk.tree().flush().unwrap();
+    assert!((1..PARTS as usize).contains(&disk.tree().scan_prefix(b"K").count()));
     assert_eq!(count(&open(&dir.copy())), PARTS);
     disk.make_readable().unwrap();
     assert_eq!(count(&disk), PARTS);

@@ -97,11 +97,27 @@ impl Writer {
         }
     }
 
-    /// Appends the pieces, and fills their last block with zeros.
+    /// Appends the pieces, and fills their last block with zeros. After an error the next append begins at the same offset.
     pub(super) fn append<'a>(&mut self, file: &File, pieces: impl Iterator<Item = &'a [u8]>) -> io::Result<()> {
-        let mut end = self.begun();
+        let (at, mut head) = (self.at, None);
+        self.write_pieces(file, pieces, &mut head).inspect_err(|_| {
+            self.at = at;
+            self.gather(0, &head.unwrap_or_default());
+        })
+    }
+
+    /// If the pieces need several writes, `head` gets the bytes that their first block had before.
+    fn write_pieces<'a>(
+        &mut self,
+        file: &File,
+        pieces: impl Iterator<Item = &'a [u8]>,
+        head: &mut Option<Vec<u8>>,
+    ) -> io::Result<()> {
+        let begun = self.begun();
+        let mut end = begun;
         for mut piece in pieces {
             while let Some((now, later)) = piece.split_at_checked(WRITE_BYTES_MAX - end) {
+                head.get_or_insert_with(|| self.buffer.blocks(begun).to_vec());
                 self.gather(end, now);
                 self.write(file, WRITE_BYTES_MAX)?;
                 (end, piece) = (0, later);

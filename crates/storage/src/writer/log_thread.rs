@@ -11,7 +11,7 @@ use raft::LogChange;
 use raft::inline::{self, Blocking};
 
 use crate::queue::Work;
-use crate::writer::{Shared, Writer, now};
+use crate::writer::{Shared, Thread, Writer, now};
 
 /// The disk counts as quick after this many rounds in a row that were no longer than [`QUICK_MAX`].
 const QUICK_ROUNDS_MIN: u32 = 16;
@@ -35,7 +35,8 @@ impl LogThread {
         while self.shared.queue.wait(timeout) {
             let mut writer = self.writer.lock();
             let writer = writer.as_mut().expect("only this function closes it");
-            self.round(writer, self.shared.queue.take_round());
+            let work = if writer.has_postponed_round() { Vec::new() } else { self.shared.queue.take_round() };
+            self.round(writer, work, Thread::Log);
             writer.idle_work();
             self.shared.health.record_round(None);
             timeout = writer.timeout();
@@ -55,19 +56,20 @@ impl LogThread {
 
     fn append_inline(&self) {
         if let Some(writer) = self.writer.try_lock().as_deref_mut().and_then(Option::as_mut)
+            && !writer.has_postponed_round()
             && let Some(work) = self.shared.queue.take_appends(|bytes| writer.disk.has_room_for(bytes))
         {
-            self.round(writer, work);
+            self.round(writer, work, Thread::Inline);
             self.shared.health.record_round(None);
         }
         self.shared.queue.maybe_wake();
     }
 
-    fn round(&self, writer: &mut Writer, work: Vec<Work>) {
+    fn round(&self, writer: &mut Writer, work: Vec<Work>, thread: Thread) {
         let began = now();
         let writes = !work.iter().all(Work::is_lazy);
         self.shared.health.record_round(Some(began));
-        let acknowledge = writer.round(work);
+        let acknowledge = writer.round(work, thread);
         if writes {
             let count = if now() - began <= QUICK_MAX { self.quick_rounds.load(Relaxed).saturating_add(1) } else { 0 };
             self.quick_rounds.store(count, Relaxed);
