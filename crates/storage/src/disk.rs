@@ -8,6 +8,7 @@
 
 mod recovery;
 mod spares;
+mod summary;
 mod tree;
 
 use std::fs::File;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rustix::fs::{FlockOperation, flock};
 
-use super::UNAPPLIED_BYTES_MAX;
+use super::{UNAPPLIED_BYTES_MAX, summary};
 use crate::journal::{self, Journal};
 use crate::sled_thread::{self, Batch};
 use crate::{Error, Options, files, keys};
@@ -158,12 +158,12 @@ pub(crate) fn open_copy(path: &Path) -> Result<sled::Db, Error> {
 
 fn open_or_repair(path: &Path, cache_bytes: u64) -> Result<sled::Db, Error> {
     await_lock(&path.join("db"))?;
-    remove_snapshots(path, ".generating")?;
+    summary::remove_unfinished(path)?;
     match open_sled(path, cache_bytes) {
-        // Remove sled's own snapshot files and retry. sled writes them only to start faster, and a crash can leave them
-        // half-written. Without them sled reads its whole log. Removing them also frees the space that sled needs to
-        // write the next one.
-        Err(Error::Damaged { .. } | Error::Full { .. }) if remove_snapshots(path, "")? => open_sled(path, cache_bytes),
+        // The summary may be what is damaged, and its space may be what sled needs to write the next one.
+        Err(Error::Damaged { .. } | Error::Full { .. }) if summary::remove_if_redundant(path, segment_bytes(path))? => {
+            open_sled(path, cache_bytes)
+        }
         opened => opened,
     }
 }
@@ -171,6 +171,7 @@ fn open_or_repair(path: &Path, cache_bytes: u64) -> Result<sled::Db, Error> {
 /// Opens sled in order to read it only. The periodic flush is off, so sled reclaims no space.
 pub(crate) fn open_as_is(path: &Path, cache_bytes: u64) -> Result<sled::Db, Error> {
     await_lock(&path.join("db"))?;
+    summary::refuse_missing(path, segment_bytes(path))?;
     config(path, cache_bytes, segment_bytes(path))
         .flush_every_ms(None)
         .open()
@@ -210,6 +211,7 @@ fn segment_bytes(path: &Path) -> usize {
 }
 
 fn open_sled(path: &Path, cache_bytes: u64) -> Result<sled::Db, Error> {
+    summary::refuse_missing(path, segment_bytes(path))?;
     config(path, cache_bytes, segment_bytes(path)).open().map_err(|error| classify_error(path, error))
 }
 
@@ -224,19 +226,4 @@ fn config(path: &Path, cache_bytes: u64, segment_bytes: usize) -> sled::Config {
         // Keep the periodic flush on, because sled reclaims space only there.
         .flush_every_ms(Some(500))
         .use_compression(false)
-}
-
-/// Removes sled's own snapshot files whose names have this ending, and returns whether there were any.
-fn remove_snapshots(path: &Path, ending: &str) -> Result<bool, Error> {
-    let mut removed = false;
-    for entry in fs::read_dir(path).map_err(|source| Error::from_io(path, source))? {
-        let entry = entry.map_err(|source| Error::from_io(path, source))?;
-        let name = entry.file_name();
-        let name = name.to_string_lossy();
-        if name.starts_with("snap.") && name.ends_with(ending) {
-            fs::remove_file(entry.path()).map_err(|source| Error::from_io(&entry.path(), source))?;
-            removed = true;
-        }
-    }
-    Ok(removed)
 }

@@ -301,3 +301,34 @@ fn a_long_record_of_which_sled_has_a_part_is_completed_at_the_next_start() {
     disk.make_readable().unwrap();
     assert_eq!(count(&disk), PARTS);
 }
+
+#[test]
+fn sled_is_not_opened_without_a_summary_that_it_needs() {
+    let dir = TestDir::new();
+    let raft = dir.data().join("raft");
+    // A start erases the segment before the newest one, once all its pages were written again.
+    let mut disk = open(&dir);
+    for round in 0.. {
+        assert!(round < 200, "no start has erased such a segment");
+        for _ in 0..40 {
+            write(&mut disk, 0, 5000);
+            disk.make_readable().unwrap();
+        }
+        disk.close().unwrap();
+        drop(disk);
+        disk = open(&dir);
+        if summary::recoverable(&raft, keys::SEGMENT_BYTES).unwrap() == summary::Recoverable::Nothing {
+            break;
+        }
+    }
+    drop(disk);
+    let [file] = &summary::list(&raft).unwrap()[..] else { panic!("one summary") };
+    let whole = fs::read(file).unwrap();
+    let is_refused = || Recovered::open(&options(&dir), false, false).is_err_and(|error| error.is_damage());
+    fs::write(file, &whole[1..]).unwrap();
+    assert!(is_refused());
+    fs::remove_file(file).unwrap();
+    assert!(is_refused());
+    fs::write(file, whole).unwrap();
+    assert_eq!(count(&open(&dir)), 1);
+}
