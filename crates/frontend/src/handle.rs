@@ -19,7 +19,7 @@ use proxy::host::BackendClient;
 use proxy::message::Run;
 use raft::Clock;
 use resp::ErrorLine;
-use shard::{Inbox, Module, ReplicaHost, ScriptAudit, Stats, StatsHooks};
+use shard::{CheckBlocked, HUNG_UP, Inbox, Module, ReplicaHost, Revoked, ScriptAudit, Stats, StatsHooks};
 use tokio::sync::mpsc;
 
 use crate::admin::jobs::Launcher;
@@ -168,7 +168,7 @@ fn stats_hooks(
         let lines = || ScriptLines::new(Arc::clone(&audit), config.current(), callers.get(client), clock.wall_ms());
         audit.is_on().then(|| -> Box<dyn ScriptAudit> { Box::new(lines()) })
     };
-    let check_blocked = Some(acl_log.check_blocked());
+    let check_blocked = Some(check_blocked(Arc::clone(clients), Arc::clone(acl_log)));
     let (clients, acl_log) = (Arc::clone(clients), Arc::clone(acl_log));
     let denied = move |client: u64, user: &User, reason: Reason, object: &[u8]| {
         acl_log.record_script_refusal(client, user, reason, object);
@@ -180,6 +180,14 @@ fn stats_hooks(
         audit_script: Box::new(audit_script),
         check_blocked,
     }
+}
+
+/// Builds the check that a blocked client passes before its command pops an element.
+fn check_blocked(clients: Arc<Clients>, acl_log: Arc<AclRefusals>) -> Arc<CheckBlocked> {
+    Arc::new(move |client, database, spec, arguments| match clients.get(client)?.kill_if_hung_up() {
+        true => Some(Revoked::unlogged(HUNG_UP)),
+        false => acl_log.revoked(client, database, spec, arguments),
+    })
 }
 
 /// Installs the function that opens the proxy's backend connections. That function holds only weak senders to the I/O
@@ -235,7 +243,11 @@ impl Frontend {
         let saving = SaveState::new(create_file, Spawner::new(threads, NodeThread::Save));
         let persistence = PersistenceState::new(&config.current(), saving);
         let scripts = NodeScripts::new(Spawner::new(threads, NodeThread::Script), read_file);
-        let host = Box::new(NodeClients { notifier: Arc::clone(&notifier), acl_log: Arc::clone(&acl_log) });
+        let host = Box::new(NodeClients {
+            clients: Arc::clone(&clients),
+            notifier: Arc::clone(&notifier),
+            acl_log: Arc::clone(&acl_log),
+        });
         let proxy = ProxyNode::new(&control, Arc::clone(&stats), host, inboxes.len(), Arc::clone(&scripts.large));
         let service = Arc::new(Service {
             auth: AuthState::new(&config, acl_log, audit),

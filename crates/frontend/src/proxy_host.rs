@@ -12,14 +12,15 @@ use resp::Arguments;
 use shard::{NodeSubscribers, PubSubMessage, Revoked, UnblockReason};
 
 use crate::auth::acl_log::AclRefusals;
-use crate::client::registry::{Client, WaitsOn, end_once};
+use crate::client::registry::{Client, Clients, WaitsOn, end_once};
 use crate::notifier::Notifier;
 use crate::pubsub::PubSub;
 use crate::query_attempt::Attempt;
 use crate::service::Service;
 
-/// The tracking, the subscriptions and the permissions of all clients.
+/// The sockets, the tracking, the subscriptions and the permissions of all clients.
 pub(crate) struct NodeClients {
+    pub(crate) clients: Arc<Clients>,
     pub(crate) notifier: Arc<Notifier>,
     pub(crate) acl_log: Arc<AclRefusals>,
 }
@@ -31,6 +32,10 @@ impl ClientHost for NodeClients {
 
     fn revoked(&self, client: u64, database: u8, spec: &Spec, arguments: Arguments<'_>) -> Option<Revoked> {
         self.acl_log.revoked(client, database, spec, arguments)
+    }
+
+    fn kill_if_hung_up(&self, client: u64) -> bool {
+        self.clients.get(client).is_some_and(|client| client.kill_if_hung_up())
     }
 
     fn subscribers(&self) -> Arc<NodeSubscribers> {

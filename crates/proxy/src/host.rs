@@ -15,6 +15,8 @@ pub trait ClientHost: Send + Sync {
     fn track_reads(&self, client: u64, keys: &mut dyn Iterator<Item = &[u8]>);
     /// Why a client may no longer run a command that has waited; `None` if it still may.
     fn revoked(&self, client: u64, database: u8, spec: &Spec, arguments: Arguments<'_>) -> Option<Revoked>;
+    /// Kills a blocked client that has closed its socket. Returns whether it has, also if no read has found that yet.
+    fn kill_if_hung_up(&self, client: u64) -> bool;
     /// The subscribers that a script's PUBLISH counts.
     fn subscribers(&self) -> Arc<NodeSubscribers>;
 }

@@ -41,6 +41,8 @@ pub const DEMOTED: &str =
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
 /// The reply to a client that is unblocked by `CLIENT UNBLOCK id ERROR`.
 pub const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
+/// The result of a blocked command whose client has closed its socket.
+pub const HUNG_UP: &str = "UNBLOCKED the client has closed its connection";
 
 /// The size that is assumed for an element which blocked commands may pass on, unless more is known.
 pub(crate) const UNSEEN_ELEMENT_BYTES: usize = 512 << 10;
@@ -89,9 +91,9 @@ pub enum UnblockReason {
     ClientGone,
 }
 
-/// Checks a client's blocked command against the user's current ACL permissions. The first two arguments are the client
-/// id and the selected database. Returns `None` if the command may run. It is called under the shard's locks.
-pub type CheckPermissions = dyn Fn(u64, u8, &'static Spec, Arguments<'_>) -> Option<Revoked> + Send + Sync;
+/// Checks a client's blocked command against its socket and its user's ACL permissions. The first two arguments are the
+/// client id and the selected database. Returns `None` if the command may run. It is called under the shard's locks.
+pub type CheckBlocked = dyn Fn(u64, u8, &'static Spec, Arguments<'_>) -> Option<Revoked> + Send + Sync;
 
 /// Why a blocked command may not run any more.
 pub struct Revoked {
@@ -137,13 +139,20 @@ pub(crate) struct BlockedCommands {
     keys: BTreeMap<u8, BTreeMap<Box<[u8]>, BTreeSet<BlockedId>>>,
     /// The keys whose deletion unblocks a client, and how often commands name each.
     watched_for_deletion: BTreeMap<(u8, Box<[u8]>), usize>,
-    /// The permission check; `None` allows every command.
-    check: Option<Arc<CheckPermissions>>,
+    /// The check before a launch; `None` allows every command.
+    check: Option<Arc<CheckBlocked>>,
     /// The commands that the ACL has denied and whose clients have not got the error yet.
     denied: Vec<Denied>,
     /// The size of an element that blocked commands may still be passing on (`batch/placing.rs`). Apply corrects it
     /// whenever it schedules a retry.
     pub(crate) relayed_element_bytes: usize,
+}
+
+impl Revoked {
+    /// A refusal that ACL LOG does not show.
+    pub fn unlogged(error: &str) -> Self {
+        Self { error: error.to_owned(), log: Box::new(drop) }
+    }
 }
 
 impl BlockedCommand {
@@ -223,7 +232,7 @@ impl BlockedCommand {
 }
 
 impl BlockedCommands {
-    pub(crate) fn new(check: Option<Arc<CheckPermissions>>) -> Self {
+    pub(crate) fn new(check: Option<Arc<CheckBlocked>>) -> Self {
         Self { check, ..Self::default() }
     }
 
@@ -384,14 +393,18 @@ impl BlockedCommands {
         self.leads() && self.change(id, BlockedPhase::Waiting, BlockedPhase::Due)
     }
 
-    /// Marks a command as in flight. Returns `None` if it already is, or if its client has lost the ACL permission for
-    /// it.
+    /// Checks whether a command may be launched. If its client fails the check, the command is denied.
+    pub(crate) fn admit(&mut self, id: BlockedId) -> bool {
+        let Some(command) = self.get(id).filter(|command| command.phase != BlockedPhase::InFlight) else {
+            return false;
+        };
+        let Some(revoked) = self.revoked(command) else { return true };
+        self.deny(id, revoked);
+        false
+    }
+
+    /// Marks a command as in flight, after [`Self::admit`] or [`Self::launchable`]. Returns `None` if it already is.
     pub(crate) fn launch(&mut self, id: BlockedId) -> Option<&BlockedCommand> {
-        let command = self.commands.get(&id).filter(|command| command.phase != BlockedPhase::InFlight)?;
-        if let Some(revoked) = self.revoked(command) {
-            self.deny(id, revoked);
-            return None;
-        }
         let is_launched = self.change(id, BlockedPhase::Waiting, BlockedPhase::InFlight)
             || self.change(id, BlockedPhase::Due, BlockedPhase::InFlight);
         self.commands.get(&id).filter(|_| is_launched)
@@ -431,7 +444,7 @@ impl BlockedCommands {
     /// Ends a command that is not in flight with this error, as if the ACL had denied it.
     pub(crate) fn refuse(&mut self, id: BlockedId, error: &str) {
         if self.commands.get(&id).is_some_and(|command| command.phase != BlockedPhase::InFlight) {
-            self.deny(id, Revoked { error: error.to_owned(), log: Box::new(drop) });
+            self.deny(id, Revoked::unlogged(error));
         }
     }
 

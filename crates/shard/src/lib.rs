@@ -62,7 +62,7 @@ mod stats;
 mod transaction;
 mod workspace;
 
-pub use blocked::{CheckPermissions, DEMOTED, Revoked, UNBLOCKED, UnblockReason, is_unblock_reply};
+pub use blocked::{CheckBlocked, DEMOTED, HUNG_UP, Revoked, UNBLOCKED, UnblockReason, is_unblock_reply};
 pub use changes::packed::{Notification, unpack_keys};
 pub use changes::stream::{StreamBatch, StreamCursor, StreamKind};
 pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, KeyStep, Report, gate, missed_events};

@@ -23,7 +23,7 @@ use commands::{Flags, RowNumber, Spec};
 use parking_lot::Mutex;
 use resp::{Arguments, Reply};
 
-use crate::blocked::CheckPermissions;
+use crate::blocked::CheckBlocked;
 use crate::limits::node_memory::NodeMemory;
 
 pub use command_log::CommandLog;
@@ -96,8 +96,8 @@ pub struct StatsHooks {
     pub denied: Box<ScriptDeniedHook>,
     /// Begins to audit a script of this client; `None` while the audit log is off.
     pub audit_script: Box<dyn Fn(u64) -> Option<Box<dyn ScriptAudit>> + Send + Sync>,
-    /// Checks that a blocked client still has the permission for its command.
-    pub check_blocked: Option<Arc<CheckPermissions>>,
+    /// Checks that a blocked client is connected, and still has the permission for its command.
+    pub check_blocked: Option<Arc<CheckBlocked>>,
 }
 
 /// Collects the audit lines of one run of a script. A run that is repeated or undone is dropped without any line.
@@ -219,8 +219,8 @@ impl Stats {
         (self.names.client)(client).0
     }
 
-    /// Returns the ACL check for blocked commands: see [`StatsHooks::check_blocked`].
-    pub(crate) fn check_blocked(&self) -> Option<Arc<CheckPermissions>> {
+    /// Returns the check for blocked commands: see [`StatsHooks::check_blocked`].
+    pub(crate) fn check_blocked(&self) -> Option<Arc<CheckBlocked>> {
         self.names.check_blocked.clone()
     }
 

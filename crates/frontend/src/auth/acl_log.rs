@@ -8,7 +8,7 @@ use commands::Spec;
 use config::Config;
 use parking_lot::Mutex;
 use resp::{Arguments, Reply};
-use shard::{CheckPermissions, Revoked};
+use shard::Revoked;
 
 use crate::auth::audit::{AuditTrail, names_of_keys};
 use crate::client::registry::{Client, Clients};
@@ -93,8 +93,8 @@ impl AclRefusals {
         self.record(by, LogReason::Call(reason), object, now_ms);
     }
 
-    /// Checks whether a blocked client has lost the permission for its command, or could not receive what it pops. The
-    /// check uses the node's newest users, because a session refreshes its own user only between commands.
+    /// Checks whether a blocked client has lost the permission for its command. The check uses the node's newest users,
+    /// because a session refreshes its own user only between commands.
     pub(crate) fn revoked(
         self: &Arc<Self>,
         client: u64,
@@ -103,13 +103,9 @@ impl AclRefusals {
         arguments: Arguments<'_>,
     ) -> Option<Revoked> {
         let (client, users) = (self.clients.get(client)?, self.config.users());
-        if spec.is_write() && client.kill_if_hung_up() {
-            let error = "UNBLOCKED the client has closed its connection".to_owned();
-            return Some(Revoked { error, log: Box::new(drop) });
-        }
         let Some(user) = users.find(&client.summary.lock().user) else {
             // The user was deleted, so the connection is about to close.
-            return Some(Revoked { error: "NOPERM the user was deleted".to_owned(), log: Box::new(|_| ()) });
+            return Some(Revoked::unlogged("NOPERM the user was deleted"));
         };
         let refusal = user.check(spec, arguments, usize::from(database)).err()?;
         let error = refusal.error(user, spec, Asker::Client);
@@ -119,12 +115,6 @@ impl AclRefusals {
             acl_log.record_denial(by, &call, now_ms);
         };
         Some(Revoked { error, log: Box::new(log) })
-    }
-
-    /// Wraps [`Self::revoked`] in a callback for the shards.
-    pub(crate) fn check_blocked(self: &Arc<Self>) -> Arc<CheckPermissions> {
-        let acl_log = Arc::clone(self);
-        Arc::new(move |client, database, spec, arguments| acl_log.revoked(client, database, spec, arguments))
     }
 
     /// Runs ACL LOG.

@@ -102,7 +102,9 @@ impl Batch {
             && !is_large
             && let Some(id) = due.next()
         {
-            in_front.extend(placing.launch(id, &mut added));
+            if placing.blocked.admit(id) {
+                in_front.extend(placing.launch(id, &mut added));
+            }
         }
         placing.insert_after_item(in_front);
         placing.serve(added);

@@ -44,7 +44,7 @@ fn a_denied_command_is_not_launched_and_the_next_one_takes_its_turn() {
     let revoked = || Revoked { error: "NOPERM".to_owned(), log: Box::new(|_| ()) };
     blocked.check = Some(Arc::new(move |client, _, _, _| (client % 2 == 1).then(revoked)));
     assert_eq!(blocked.launchable(0, b"a", 1, |_| true), [2]);
-    assert!(blocked.make_due(3) && blocked.launch(3).is_none());
+    assert!(blocked.make_due(3) && !blocked.admit(3));
     let denied: Vec<_> = blocked.take_denied().into_iter().map(|it| (it.command.route.client, it.successors)).collect();
     assert_eq!(denied, [(1, vec![]), (3, vec![4])]);
     assert!(blocked.launch(2).is_some() && blocked.launch(4).is_some() && blocked.len() == 2);
@@ -98,4 +98,18 @@ fn a_command_that_awaits_a_redirect_is_not_launched_without_a_leader() {
     assert!(blocked.lead(false) && blocked.dismiss_overdue(20, 10).is_empty());
     let left: Vec<u64> = blocked.dismiss_overdue(31, 10).iter().map(|command| command.route.client).collect();
     assert_eq!(left, [1], "one is in flight");
+}
+
+#[test]
+fn a_launch_checks_its_client_once() {
+    let mut blocked = waiting(&["BLPOP a 0"]);
+    let checks = Arc::new(parking_lot::Mutex::new(Vec::new()));
+    let checked = Arc::clone(&checks);
+    blocked.check = Some(Arc::new(move |client, _, _, _| {
+        checked.lock().push(client);
+        None
+    }));
+    assert_eq!(blocked.launchable(0, b"a", 1, |_| true), [1]);
+    assert!(blocked.launch(1).is_some());
+    assert_eq!(*checks.lock(), [1]);
 }
