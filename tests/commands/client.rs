@@ -283,6 +283,24 @@ fn a_killed_client_is_gone_also_while_it_reads_nothing() {
 }
 
 #[test]
+fn a_paused_write_does_not_run_after_its_client_has_left() {
+    let server = Server::start(&[]);
+    let mut operator = server.client();
+    for round in 0..20 {
+        assert_eq!(operator.run("CLIENT PAUSE 60000 WRITE"), Value::ok());
+        drop(super::blocking::waiting(server.port, &[b"SET", b"k", b"v"]));
+        let until_closed = || wait_for("a close", || (server.info("blocked_clients") == "0").then_some(()));
+        // In the other rounds, the end of the pause races with the read that finds the close.
+        if round == 0 {
+            until_closed();
+        }
+        assert_eq!(operator.run("CLIENT UNPAUSE"), Value::ok());
+        until_closed();
+        assert_eq!(operator.run("DEL k"), Value::Integer(0), "round {round}");
+    }
+}
+
+#[test]
 fn a_pause_holds_writes_or_everything_for_its_time() {
     let server = Server::start(&[]);
     let (mut operator, mut client) = (server.client(), server.client());

@@ -107,7 +107,7 @@ pub(crate) struct Client {
 pub(crate) struct Blocking {
     /// What the client's blocked command waits for.
     pub(crate) waits_on: Mutex<Option<WaitsOn>>,
-    /// Set from the client's first blocking write on.
+    /// Set from the client's first blocking write or paused command on.
     hangup_probe: OnceLock<HangupProbe>,
 }
 

@@ -258,32 +258,29 @@ impl Connection {
         }
     }
 
-    /// Waits until CLIENT PAUSE ends. `false`: the connection has to close.
+    /// Waits until CLIENT PAUSE ends. `false`: the connection has to close. As in Valkey, the paused commands of a client
+    /// that has closed its side never run.
     pub(super) async fn wait_for_pause_end(&mut self, stream: &mut DynStream) -> bool {
         let (io, mailbox) = (Rc::clone(&self.io), Rc::clone(&self.mailbox));
         // CLIENT UNBLOCK does not end this wait.
         let command = self.session.client.summary.lock().last_command;
         let _blocked = ShownAsBlocked::new(&self.session.client, &io.node.clients, None, command);
+        self.session.client.watch_for_hangup(stream);
         let over = mailbox.unless_closed(io.node.pause.over(&io.node.clock));
-        self.transfer_until(over, stream).await.flatten().is_some()
+        self.transfer_until(over, stream).await.flatten().is_some() && !self.session.client.kill_if_hung_up()
     }
 
     /// Reads and writes until `other` is done. `None`: the connection has to close.
     async fn transfer_until<T>(&mut self, other: impl Future<Output = T>, stream: &mut DynStream) -> Option<T> {
         let mut other = pin!(other);
-        loop {
-            if self.input_ended && self.outgoing.is_empty() {
-                return Some(other.await);
-            }
+        while !self.input_ended {
             tokio::select! {
                 biased;
                 done = &mut other => return Some(done),
-                read = self.read_some(stream) => match read {
-                    Ok(more) if more || self.input_ended => (),
-                    _ => return None,
-                }
-            }
+                read = self.read_some(stream) => read.ok().filter(|is_open| *is_open)?,
+            };
         }
+        None
     }
 
     /// Waits until the client has read most of its replies, so that the node buffers little even for a client that asks
