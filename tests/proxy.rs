@@ -1,6 +1,7 @@
 //! Standalone clients on `proxy-port`. A command runs exactly once and gets its reply, whatever happens to the master.
 //!
 //! ```text
+//! blocking         blocked clients that leave, and when the others are served
 //! cluster          a cluster that looks like one server
 //! deposed_leader   on the normal port: a master that is replaced while it has writes in flight
 //! failover         masters that are killed, paused or hand over, and slots that migrate, under load
@@ -20,6 +21,7 @@
 //! workloads        clients that never retry, and check every reply
 //! ```
 
+mod blocking;
 mod cluster;
 mod deposed_leader;
 mod failover;

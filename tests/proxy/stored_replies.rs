@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::{block, check, counter, proxied, roles, trio, trio_of};
+use super::{check, counter, proxied, roles, send, trio, trio_of};
 use crate::harness::server::UNDER_LARGE_RLIMIT;
 use crate::harness::trio::Trio;
 use crate::harness::{Client, Server, Value, wait_for, wait_within};
@@ -89,15 +89,9 @@ fn replies_that_are_too_large_together_are_uncertain_and_no_command_runs_twice()
     let (element, mut direct) = (vec![b'x'; LARGE_BYTES], trio.nodes[master].client());
     let keys: Vec<String> = (0..6).map(|number| format!("list{number}")).collect();
     for key in &keys {
-        assert_eq!(direct.call(&[b"RPUSH", format!("next-{key}").as_bytes(), &element, b"second"]), Value::Integer(2));
+        assert_eq!(direct.call(&[b"RPUSH", key.as_bytes(), &element, b"second"]), Value::Integer(2));
     }
-    let pop = |key| block(&trio.nodes[entry], &trio.nodes[master], &format!("BLPOP {key} 0"));
-    let mut clients: Vec<Client> = keys.iter().map(pop).collect();
-    trio.nodes[entry].process().stop();
-    check(&mut direct, &keys.iter().map(|key| format!("RENAME next-{key} {key} => OK")).collect::<Vec<_>>());
-    for key in &keys {
-        wait_for("the pop", || (direct.run(&format!("LLEN {key}")) == Value::Integer(1)).then_some(()));
-    }
+    let mut clients = pop_for_stopped_node(&mut trio, master, entry, &keys);
     assert!(counter(&trio.nodes[master], "proxy_stored_reply_bytes") <= 64 << 20);
     trio.nodes[master].kill();
     trio.nodes[entry].process().signal(Signal::CONT);
@@ -142,12 +136,32 @@ fn replies_are_freed_when_their_clients_are_idle_or_gone() {
 /// Returns a client whose BLPOP has taken `element` on a master that is now dead. The client's node was paused meanwhile,
 /// so it has received only a part of the reply.
 fn lose_reply(trio: &mut Trio, master: usize, entry: usize, element: &[u8]) -> Client {
-    let client = block(&trio.nodes[entry], &trio.nodes[master], "BLPOP large 0");
-    trio.nodes[entry].process().stop();
-    let mut direct = trio.nodes[master].client();
-    assert_eq!(direct.call(&[b"RPUSH", b"large", element, b"second"]), Value::Integer(2));
-    wait_for("the pop", || (direct.run("LLEN large") == Value::Integer(1)).then_some(()));
+    assert_eq!(trio.nodes[master].client().call(&[b"RPUSH", b"large", element, b"second"]), Value::Integer(2));
+    let client = pop_for_stopped_node(trio, master, entry, &["large".to_owned()]).remove(0);
     trio.nodes[master].kill();
     trio.nodes[entry].process().signal(Signal::CONT);
     client
+}
+
+/// Returns a client for each of these lists of two elements, whose BLPOP has run after the client's node was stopped. A
+/// master pops nothing for the blocked clients of a silent node, so CLIENT PAUSE holds the commands instead.
+fn pop_for_stopped_node(trio: &mut Trio, master: usize, entry: usize, keys: &[String]) -> Vec<Client> {
+    let mut direct = trio.nodes[master].client();
+    check(&mut direct, &["CLIENT PAUSE 60000 WRITE => OK"]);
+    // This key shows in the master's count of input bytes when the command has arrived.
+    let long_key = "k".repeat(1 << 20);
+    let input_bytes = || counter(&trio.nodes[master], "total_net_input_bytes");
+    let pop = |key| {
+        let (before, mut client) = (input_bytes(), proxied(&trio.nodes[entry]));
+        send(&mut client, &[format!("BLPOP {key} {long_key} 0")]);
+        wait_for("a forwarded command", || (input_bytes() - before > long_key.len() as u64).then_some(()));
+        client
+    };
+    let clients = keys.iter().map(pop).collect();
+    trio.nodes[entry].process().stop();
+    check(&mut direct, &["CLIENT UNPAUSE => OK"]);
+    for key in keys {
+        wait_for("the pop", || (direct.run(&format!("LLEN {key}")) == Value::Integer(1)).then_some(()));
+    }
+    clients
 }

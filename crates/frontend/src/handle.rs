@@ -169,6 +169,12 @@ fn stats_hooks(
         audit.is_on().then(|| -> Box<dyn ScriptAudit> { Box::new(lines()) })
     };
     let check_blocked = Some(check_blocked(Arc::clone(clients), Arc::clone(acl_log)));
+    let backends = Arc::clone(clients);
+    let ask_presence = move |client, present| {
+        if let Some(context) = backends.get(client).as_ref().and_then(|client| client.backend_context.as_ref()) {
+            context.roll_call.ask(present);
+        }
+    };
     let (clients, acl_log) = (Arc::clone(clients), Arc::clone(acl_log));
     let denied = move |client: u64, user: &User, reason: Reason, object: &[u8]| {
         acl_log.record_script_refusal(client, user, reason, object);
@@ -179,6 +185,7 @@ fn stats_hooks(
         denied: Box::new(denied),
         audit_script: Box::new(audit_script),
         check_blocked,
+        ask_presence: Box::new(ask_presence),
     }
 }
 

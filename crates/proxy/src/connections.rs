@@ -19,7 +19,7 @@ const END_WITHIN: Duration = Duration::from_secs(5);
 pub struct BackendLinks {
     node: Arc<ProxyNode>,
     /// The id of the client.
-    client: u64,
+    pub(crate) client: u64,
     /// The shards that the client has used, each with its connection unless that has ended.
     used: BTreeMap<ShardId, Option<BackendLink>>,
     /// The client's WATCH.

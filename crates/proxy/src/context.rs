@@ -8,6 +8,8 @@ use resp::Protocol;
 use shard::{Precondition, RequestId};
 use topology::ShardId;
 
+use crate::roll_call::RollCall;
+
 /// The part of a proxy client's session state that the backend needs to run the client's forwarded commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientContext {
@@ -50,6 +52,8 @@ pub struct BackendContext {
     seen_version: AtomicU64,
     /// Counts the replies to the current request, if they are large.
     pub replies: Mutex<Option<shard::TransitClaim>>,
+    /// Asks the proxy whether its blocked client is still connected.
+    pub roll_call: RollCall,
 }
 
 impl BackendContext {
@@ -60,6 +64,7 @@ impl BackendContext {
             version: AtomicU64::new(1),
             seen_version: AtomicU64::new(0),
             replies: Mutex::default(),
+            roll_call: RollCall::default(),
         }
     }
 

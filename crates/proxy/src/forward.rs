@@ -321,7 +321,18 @@ impl Forwarder {
         let run = Run { number, client_context, must_exist, replies, wait_ms: 0, address, commands: commands.freeze() };
         let [_, writes, has_unstored_effect] = effects;
         let (ending, allowance) = (self.ending.clone(), None);
-        Some(ShardCall { node, leader, dialect, run, writes, has_unstored_effect, patience, ending, allowance })
+        Some(ShardCall {
+            node,
+            client: self.links.client,
+            leader,
+            dialect,
+            run,
+            writes,
+            has_unstored_effect,
+            patience,
+            ending,
+            allowance,
+        })
     }
 
     /// Stores the replies to a request.

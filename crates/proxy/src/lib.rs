@@ -35,6 +35,7 @@ pub mod plan;
 pub mod queue;
 mod request;
 pub mod request_ids;
+pub mod roll_call;
 mod spanning_scripts;
 pub mod transaction;
 pub mod transaction_state;

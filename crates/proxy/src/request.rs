@@ -101,6 +101,8 @@ impl Replies<'_> {
 /// A request that is ready to be sent.
 pub(crate) struct ShardCall<'a> {
     pub(crate) node: &'a ProxyNode,
+    /// The id of the proxy client.
+    pub(crate) client: u64,
     pub(crate) leader: NodeId,
     pub(crate) dialect: Dialect,
     pub(crate) run: Run,
@@ -178,6 +180,7 @@ impl ShardCall<'_> {
         // Without an id, the old leader's answer is the only way to learn the outcome of a write.
         let may_leave = !self.has_unstored_effect && (id.is_some() || !self.writes);
         let mut extra = ALLOWANCE_PER_MIB * u32::try_from(self.run.commands.len() >> 20).unwrap_or(u32::MAX);
+        self.stop_if_hung_up().await;
         let mut answering = send(self.run.encode(), self.usual_wait() + NETWORK_ALLOWANCE + extra);
         let (mut pieces, mut is_first, mut is_blocked) = (Vec::new(), true, false);
         loop {
@@ -216,7 +219,16 @@ impl ShardCall<'_> {
                 refusal => return Outcome::without_replies(self.refused(refusal, content)),
             }
             let wait = if is_blocked { BLOCKED_ANSWERS_WITHIN } else { self.usual_wait() };
+            self.stop_if_hung_up().await;
             answering = send(Request::Continue { number, wait_ms: millis(wait) }.encode(), wait + NETWORK_ALLOWANCE);
+        }
+    }
+
+    /// Never completes if the client of a blocking command has closed its socket, because each message tells the leader
+    /// that the client is there ([`crate::roll_call`]). The client's connection finds the close too, and drops the request.
+    async fn stop_if_hung_up(&self) {
+        if self.ending.is_some() && self.node.clients.kill_if_hung_up(self.client) {
+            std::future::pending::<()>().await;
         }
     }
 

@@ -20,6 +20,7 @@ pub(crate) mod outcome;
 mod placing;
 mod withdrawal;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -40,6 +41,7 @@ use crate::op::{BATCH_BYTES_MAX, Op, Slots, fits_batch, offset};
 use crate::route::Route;
 use crate::staged::Staged;
 use outcome::Outcome;
+pub(crate) use placing::Placed;
 
 /// The commands of one connection in a batch.
 #[derive(Clone, Copy, Debug)]
@@ -130,6 +132,8 @@ pub(crate) struct Batch {
     /// Set if the batch contains only evictions. No client waits for them, so they are not proposed again if Raft
     /// rejects them.
     evicting: Option<PendingEvictions>,
+    /// The blocked commands of proxy clients that have had a roll call for this batch.
+    called: BTreeSet<BlockedId>,
 }
 
 impl Batch {

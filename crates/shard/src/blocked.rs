@@ -18,7 +18,8 @@
 //! position. Each client has at most one blocked command, so `maxclients` limits the table.
 //!
 //! A client's permissions and its socket are checked again before its command is launched. So a client that loses its
-//! permission, or closes its connection, never pops an element that was pushed after that.
+//! permission, or closes its connection, never pops an element that was pushed after that. The socket of a proxy client
+//! is on another node, which the leader asks first (`shard/roll_call.rs`).
 //!
 //! When the replica stops leading, clients that wait to pop an element get an error at once. In a cluster they stay
 //! blocked until the new leader is known, and are then redirected to it. They continue to wait if this replica leads
@@ -379,6 +380,12 @@ impl BlockedCommands {
     /// The write commands that wait for a key and are neither scheduled for a retry nor in flight.
     pub(crate) fn waiting_on(&self, database: u8, key: &[u8]) -> impl Iterator<Item = (BlockedId, &BlockedCommand)> {
         self.on(database, key).filter(|(_, command)| command.writes && command.phase == BlockedPhase::Waiting)
+    }
+
+    /// The proxy clients that wait to pop an element.
+    pub(crate) fn popping_proxy_clients(&self) -> Vec<u64> {
+        let popping = self.commands.values().filter(|command| command.writes && command.route.is_backend);
+        popping.map(|command| command.route.client).collect()
     }
 
     /// All keys that clients wait for, with their databases.

@@ -92,6 +92,10 @@ async fn seal<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, group: raft::
         if propose_due(&*node, &replica, &group, needs_entry, &mut evaluation) {
             proposed_at_ns = now_ns;
         }
+        if let Some(clients) = replica.shard.take_roll() {
+            poll_fn(inline::poll_on_raft_thread).await;
+            drop(tasks::spawn(Arc::clone(&replica.shard).call_roll(clients)));
+        }
     }
 }
 

@@ -19,7 +19,8 @@
 //! **When a batch is sealed.** The rule is like Nagle's algorithm without its timer. A batch is sealed when all earlier
 //! batches are answered, or when it is large (see open.rs) and fewer than [`IN_FLIGHT_MAX`] entries are in flight. In
 //! flight means proposed and not yet committed. A batch that needs evaluation ([`crate::evaluation`]) waits until all
-//! earlier entries are applied, and nothing is sealed while it is evaluated.
+//! earlier entries are applied, and nothing is sealed while it is evaluated. A batch that serves blocked proxy clients
+//! is held until they have answered a [`roll_call`].
 //!
 //! **Order.** Every entry carries a sequence number that begins at 0 with each leadership. Apply ignores an entry whose
 //! number does not follow that of the last accepted one. So if Raft rejects one entry, the later ones have no effect
@@ -55,6 +56,7 @@ mod proposing;
 pub(crate) mod reply_limit;
 mod requests;
 mod role;
+mod roll_call;
 mod sealing;
 mod slot_migration;
 mod snapshots;

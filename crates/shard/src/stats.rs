@@ -22,6 +22,7 @@ use acl::{Reason, User};
 use commands::{Flags, RowNumber, Spec};
 use parking_lot::Mutex;
 use resp::{Arguments, Reply};
+use tokio::sync::oneshot;
 
 use crate::blocked::CheckBlocked;
 use crate::limits::node_memory::NodeMemory;
@@ -98,6 +99,8 @@ pub struct StatsHooks {
     pub audit_script: Box<dyn Fn(u64) -> Option<Box<dyn ScriptAudit>> + Send + Sync>,
     /// Checks that a blocked client is connected, and still has the permission for its command.
     pub check_blocked: Option<Arc<CheckBlocked>>,
+    /// Asks the proxy of a backend connection whether its client is still connected. Otherwise the sender is dropped.
+    pub ask_presence: Box<dyn Fn(u64, oneshot::Sender<()>) + Send + Sync>,
 }
 
 /// Collects the audit lines of one run of a script. A run that is repeated or undone is dropped without any line.
@@ -125,6 +128,7 @@ impl Default for StatsHooks {
             denied: Box::new(|_, _, _, _| ()),
             audit_script: Box::new(|_| None),
             check_blocked: None,
+            ask_presence: Box::new(|_, present| present.send(()).unwrap_or_default()),
         }
     }
 }
@@ -222,6 +226,13 @@ impl Stats {
     /// Returns the check for blocked commands: see [`StatsHooks::check_blocked`].
     pub(crate) fn check_blocked(&self) -> Option<Arc<CheckBlocked>> {
         self.names.check_blocked.clone()
+    }
+
+    /// Asks whether a proxy client is still connected: see [`StatsHooks::ask_presence`].
+    pub(crate) fn ask_presence(&self, client: u64) -> oneshot::Receiver<()> {
+        let (present, answer) = oneshot::channel();
+        (self.names.ask_presence)(client, present);
+        answer
     }
 
     /// The counters of the I/O thread with this number.

@@ -58,6 +58,12 @@ impl AsRef<[u8]> for CountedAnswer {
     }
 }
 
+impl Drop for BackendPipe {
+    fn drop(&mut self) {
+        self.client.context().roll_call.close();
+    }
+}
+
 impl BackendPipe {
     pub(super) fn new(pipe: DuplexStream, client: Arc<dyn BackendClient>) -> Self {
         let (input, output, rest) = (Bytes::new(), Vec::new(), Bytes::new());
@@ -99,22 +105,27 @@ impl BackendPipe {
         (self.output, self.ends) = (Vec::new(), ReplyEnds::default());
     }
 
-    /// Collects replies until all have arrived or `wait_ms` has passed, and returns the answer for the proxy.
+    /// Collects replies until all have arrived, `wait_ms` has passed, or there is a roll call. Returns the answer for the
+    /// proxy.
     pub(super) async fn collect_replies(mut self: Box<Self>, busy: Busy<'_>, wait_ms: u32) -> Bytes {
         let (ending, pacing) = (Arc::clone(&busy.ending), &busy.backend.pacing);
+        let client = Arc::clone(&self.client);
+        let roll_call = &client.context().roll_call;
+        roll_call.record_poll();
         let moved = tokio::select! {
             biased;
-            moved = tokio::time::timeout(Duration::from_millis(wait_ms.into()), self.transfer(pacing)) => moved,
+            moved = tokio::time::timeout(Duration::from_millis(wait_ms.into()), self.transfer(pacing)) => moved.ok(),
             () = ending.notified() => return Progress::Closed.with(b""),
+            () = roll_call.until_asked() => None,
         };
         match moved {
-            Ok(Ok(())) => (),
+            Some(Ok(())) => roll_call.close(),
             // The connection closed before it saw the commands, perhaps because the node is stopping.
-            Ok(Err(_)) if !self.client.context().is_taken() => {
+            Some(Err(_)) if !self.client.context().is_taken() => {
                 return Progress::refused(self.wants_markers).with(b"");
             }
-            Ok(Err(_)) => return Progress::Closed.with(&self.take_output()),
-            Err(_) => {
+            Some(Err(_)) => return Progress::Closed.with(&self.take_output()),
+            None => {
                 let leader = busy.backend.leader(self.shard).filter(|_| self.wants_markers);
                 let working = leader.and_then(|leader| leader.working(self.client.id(), self.lifetime_ms));
                 busy.backend.put_back(self, busy);

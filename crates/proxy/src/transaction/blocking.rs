@@ -8,7 +8,7 @@ use bytes::Bytes;
 use commands::AcrossShards;
 use raft::Clock;
 use resp::ArgumentRanges;
-use shard::{HUNG_UP, UNBLOCKED, UnblockReason};
+use shard::{UNBLOCKED, UnblockReason};
 use slot::Slot;
 use tokio::time::{Instant, sleep, sleep_until};
 use topology::ShardId;
@@ -33,6 +33,7 @@ pub(crate) async fn run(
 ) -> Result<Bytes, Stop> {
     let (node, began, mut work) = (coordinator.sender.node, Instant::now(), Work::Command(raw));
     let mut waiting = None;
+    coordinator.is_blocking = true;
     loop {
         let reply = coordinator.run(&mut work).await?;
         // Leave the line only now, so that the next client sees what this transaction has left.
@@ -62,9 +63,6 @@ pub(crate) async fn run(
             }
             () = time_is_up => return Ok(null_array(operation.protocol)),
             () = until_servable(&mut sender, Command { operation, spec, arguments }) => (),
-        }
-        if node.clients.kill_if_hung_up(coordinator.client) {
-            return Ok(error(HUNG_UP));
         }
         if let Some(revoked) = node.clients.revoked(coordinator.client, operation.database, spec, arguments) {
             (revoked.log)(node.clock.wall_ms());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use resp::Protocol;
-use shard::{Caller, Operation, PubSubMessage};
+use shard::{Caller, HUNG_UP, Operation, PubSubMessage};
 use tokio::time::Instant;
 
 use super::attempt::{Attempt, UsedKeys};
@@ -32,6 +32,8 @@ pub(crate) struct Coordinator<'a> {
     pub(crate) tracks_reads: bool,
     /// The client does not wait for a shard without a leader.
     pub(crate) has_waited: bool,
+    /// The work is a blocking command, which must not take an element for a client that has left.
+    pub(super) is_blocking: bool,
     scripts: Scripts,
     /// The Pub/Sub messages of the committed scripts.
     pub(crate) published: Vec<PubSubMessage>,
@@ -43,7 +45,16 @@ impl<'a> Coordinator<'a> {
     /// `caller` is the user of the client's scripts, if that user is restricted.
     pub(crate) fn new(sender: StepSender<'a>, client: u64, caller: Caller) -> Self {
         let (scripts, published) = (Scripts::new(client, caller), Vec::new());
-        Self { sender, client, tracks_reads: false, has_waited: false, scripts, published, spans_shards: false }
+        Self {
+            sender,
+            client,
+            tracks_reads: false,
+            has_waited: false,
+            is_blocking: false,
+            scripts,
+            published,
+            spans_shards: false,
+        }
     }
 
     pub(super) fn protocol(&self) -> Protocol {
@@ -111,6 +122,9 @@ impl<'a> Coordinator<'a> {
                 watch.key_names().try_for_each(|key| executor.attempt.record_key(key))?;
             }
             let (reply, fixed) = executor.run(work, &template, reserves).await?;
+            if self.is_blocking && executor.attempt.sender.node.clients.kill_if_hung_up(self.client) {
+                return Err(Stop::refused(HUNG_UP));
+            }
             (self.spans_shards, committing) = (executor.attempt.spans_shards(), Some(Instant::now()));
             executor.attempt.commit().await?;
             fixed.into_iter().for_each(|raw| *work = Work::Command(raw));

@@ -115,7 +115,18 @@ impl<'a> StepSender<'a> {
         let run = Run { number, client_context, must_exist: false, replies: 1, wait_ms: 0, address, commands };
         let (node, writes, has_unstored_effect) = (self.node, false, false);
         let (ending, allowance) = (None, None);
-        Ok(ShardCall { node, leader, dialect, run, writes, has_unstored_effect, patience, ending, allowance })
+        Ok(ShardCall {
+            node,
+            client: self.links.client,
+            leader,
+            dialect,
+            run,
+            writes,
+            has_unstored_effect,
+            patience,
+            ending,
+            allowance,
+        })
     }
 
     /// Classifies the outcome of a request. `unknown` is the result if the step may or may not have run.

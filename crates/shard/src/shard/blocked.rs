@@ -10,6 +10,7 @@ use slot::Slot;
 
 use super::key_waiters::KeyWaiters;
 use super::{AWAIT_MAX_NS, Batch, Batches, HOLD_MAX_NS, ServingState, Shard, WriteRefusal};
+use crate::batch::Placed;
 use crate::blocked::{
     BlockedCommand, BlockedCommands, BlockedId, DEMOTED, Denied, UNSEEN_ELEMENT_BYTES, UnblockReason, Withdrawn,
     distinct_keys,
@@ -142,20 +143,20 @@ impl Shard {
     }
 
     /// Adds blocked commands to a batch that is about to be sealed. Sends an error to the clients that have lost the
-    /// ACL permission for their command. Returns the commands that are left for the next batch.
-    pub(super) fn place_blocked(&self, batch: &mut Batch, due: Vec<BlockedId>, wall_ms: u64) -> Vec<BlockedId> {
+    /// ACL permission for their command.
+    pub(super) fn place_blocked(&self, batch: &mut Batch, due: Vec<BlockedId>, wall_ms: u64) -> Placed {
         let free_bytes = self.limits.headroom.free_bytes();
-        let (mut due, denied) =
+        let (mut placed, denied) =
             self.blocked.with(|blocked| (batch.place(blocked, due, free_bytes), blocked.take_denied()));
         for Denied { command, revoked, successors } in denied {
             (revoked.log)(wall_ms);
             self.batches.deliver_each([(command.route, command.error(&revoked.error))]);
             if !successors.is_empty() {
-                due.extend(successors);
+                placed.due.extend(successors);
                 self.batches.due.notify_one();
             }
         }
-        due
+        placed
     }
 
     /// Schedules a retry of the blocked commands that can be served by now. Called when this replica begins to lead.

@@ -37,7 +37,7 @@ impl Batches {
     /// Whether evictions can be proposed at the moment.
     pub(crate) fn takes_evictions(&self) -> bool {
         let open = self.open.lock();
-        open.evictions.is_none() && open.held.is_empty() && !open.paused
+        open.evictions.is_none() && open.held.iter().all(Batch::had_roll_call) && !open.paused
     }
 
     /// Proposes evictions, ahead of the open batch.

@@ -59,13 +59,17 @@ pub(super) struct PendingBatches {
     pub(super) is_rejected: bool,
     /// The last sealed batch is being evaluated. Its number of entries is not known yet.
     pub(super) is_evaluating: bool,
+    /// A held batch waits for a roll call.
+    pub(super) awaits_roll_call: bool,
+    /// The clients of that roll call, until the sealer begins it.
+    pub(super) roll: Vec<u64>,
     /// How many entries without clients may still go ahead of an open batch that needs evaluation.
     background_turns: u32,
 }
 
 impl PendingBatches {
     pub(super) fn is_due(&self) -> bool {
-        if self.paused || self.is_rejected || self.is_evaluating {
+        if self.paused || self.is_rejected || self.is_evaluating || self.awaits_roll_call {
             return false;
         }
         if !self.held.is_empty() {
@@ -81,6 +85,13 @@ impl PendingBatches {
             return false;
         }
         self.in_flight == 0 && self.unanswered == 0 || self.in_flight < IN_FLIGHT_MAX && self.is_batch_large()
+    }
+
+    /// Holds the batch that was to be sealed next, until these clients have answered a roll call.
+    pub(super) fn hold_for_roll_call(&mut self, batch: Batch, clients: Vec<u64>) {
+        self.held.push_front(batch);
+        self.awaits_roll_call = true;
+        self.roll = clients;
     }
 
     fn is_all_applied(&self) -> bool {
@@ -102,7 +113,7 @@ impl PendingBatches {
     }
 
     pub(super) fn next_batch(&mut self, context: SealContext) -> Option<Batch> {
-        if self.is_evaluating {
+        if self.is_evaluating || self.awaits_roll_call {
             return None;
         }
         if self.held.is_empty() && self.batch.needs_evaluation() {

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::open::PendingBatches;
 use super::{BatchOwner, Batches, ChangeOutputs, OutstandingBatch, ServingState, Shard};
-use crate::batch::Batch;
+use crate::batch::{Batch, Placed};
 use crate::entry::{CORRECTIONS_FORMAT, EFFECTS_FORMAT, EVICTION_SEED, SEMANTICS_FORMAT, TRANSACTIONS_FORMAT};
 use crate::scripts::ScriptInputs;
 
@@ -68,17 +68,7 @@ impl Shard {
             (context.wall_ms, context.is_expiry_behind) =
                 (open.last_now_ms, self.applied.is_removal_behind(open.last_now_ms));
         }
-        let mut batch = open.next_batch(context)?;
-        if batch.is_fresh() && !batch.evicts() && !batch.has_no_clients {
-            let due = std::mem::take(&mut open.due_blocked);
-            if self.blocked.is_any() {
-                open.due_blocked = self.place_blocked(&mut batch, due, context.wall_ms);
-            }
-        }
-        if batch.is_empty() && !batch.evicts() && !context.tick && !context.is_expiry_behind {
-            // The batch had only blocked commands, and their clients have disconnected.
-            return None;
-        }
+        let mut batch = self.take_batch(&mut open, context)?;
         if open.undecided == 0 {
             // The outcome of every entry is known, so the next number follows that of the last applied entry.
             let (term, last) = open.applied;
@@ -123,6 +113,28 @@ impl Shard {
         self.stats.commands.fetch_add(commands, Ordering::Relaxed);
         let owner = BatchOwner::new(Arc::clone(self), ticket);
         Some(Sealed { payload, owner, term: context.term, evaluation })
+    }
+
+    /// Takes the next batch if one is ready, with the blocked commands that it may serve.
+    fn take_batch(&self, open: &mut PendingBatches, context: SealContext) -> Option<Batch> {
+        let mut batch = open.next_batch(context)?;
+        if batch.is_fresh() && !batch.evicts() && !batch.has_no_clients {
+            let due = std::mem::take(&mut open.due_blocked);
+            if self.blocked.is_any() {
+                let Placed { due, roll } = self.place_blocked(&mut batch, due, context.wall_ms);
+                open.due_blocked = due;
+                if !roll.is_empty() {
+                    open.hold_for_roll_call(batch, roll);
+                    return None;
+                }
+            }
+        }
+        if batch.is_empty() && !batch.evicts() && !batch.had_roll_call() && !context.tick && !context.is_expiry_behind {
+            // The batch had only blocked commands, and their clients have disconnected. After a roll call it is sealed
+            // all the same, in place of any tick that was asked for meanwhile.
+            return None;
+        }
+        Some(batch)
     }
 
     fn evaluation_of(&self, batch: &Batch) -> Option<EvaluationKind> {

@@ -58,7 +58,8 @@ impl Shard {
     pub async fn drain_writes(&self) {
         let last = {
             let open = self.batches.open.lock();
-            open.sealed + u64::from(!open.batch.is_empty())
+            let held_count = open.held.iter().filter(|batch| batch.is_fresh()).count();
+            open.sealed + held_count as u64 + u64::from(!open.batch.is_empty())
         };
         let drained = async {
             loop {
