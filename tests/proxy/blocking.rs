@@ -57,3 +57,33 @@ fn a_silent_proxy_gets_no_element_until_it_answers_again() {
     assert_eq!(receive(&mut staying), format!("[{queue} first]"));
     check(producer, &[format!("LPOP {queue} => second")]);
 }
+
+#[test]
+fn a_client_that_is_blocked_on_several_shards_is_served_before_the_next_command() {
+    let (nodes, sidecar) = cluster_with_sidecar(&[]);
+    let script = r#"EVAL "return redis.call('rpush', KEYS[1], 'x')" 1 {b} => 1"#;
+    let cases: [(&str, &[&str], &str); 8] = [
+        ("BLPOP {a} {b} 0", &["RPUSH {b} x => 1", "DEL {b} => 0"], "[{b} x]"),
+        ("BLPOP {a} {b} 0", &["LPUSH {b} x => 1", "LPUSH {b} y => 1", "LPOP {b} => y"], "[{b} x]"),
+        ("BLPOP {a} {b} 0", &[script, "LLEN {b} => 0"], "[{b} x]"),
+        ("BLPOP {a} {b} 0", &["MULTI => OK", "RPUSH {b} x => QUEUED", "EXEC => [1]", "DEL {b} => 0"], "[{b} x]"),
+        ("BLPOP {a} {b} 0", &["RPUSH {b}2 x => 1", "BLMOVE {b}2 {b} LEFT LEFT 0 => x", "DEL {b} => 0"], "[{b} x]"),
+        ("BLMOVE {b} {a}taken LEFT LEFT 0", &["RPUSH {b} x => 1", "DEL {b} => 0"], "x"),
+        ("BZPOPMIN {a} {b} 0", &["ZADD {b} 1 x => 1", "DEL {b} => 0"], "[{b} x 1]"),
+        ("XREAD BLOCK 0 STREAMS {a} {b} $ $", &["XADD {b} 1 f v => 1-0", "DEL {b} => 1"], "[[{b} [[1-0 [f v]]]]]"),
+    ];
+    let serve = |writer: &mut Client, (wait, steps, reply): (&str, &[&str], &str)| {
+        let mut waiter = block(proxied(&nodes.list[1]), &nodes.list[0], wait);
+        check(writer, steps);
+        assert_eq!(receive(&mut waiter), reply, "{steps:?}");
+    };
+    for mut writer in [nodes.client(0), sidecar.client()] {
+        cases.into_iter().for_each(|case| serve(&mut writer, case));
+    }
+    // The longer write makes its shard the deciding one.
+    for other in ["SET {c} 1".to_owned(), format!("SET {{c}} {}", "1".repeat(1000))] {
+        let other = format!("{other} => QUEUED");
+        let steps = ["MULTI => OK", "RPUSH {b} x => QUEUED", &other, "EXEC => [1 OK]", "DEL {b} => 0"];
+        serve(&mut sidecar.client(), ("BLPOP {c}none {b} 0", &steps, "[{b} x]"));
+    }
+}

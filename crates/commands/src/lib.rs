@@ -137,8 +137,8 @@ pub use spec::{
 pub use table::registry::registered;
 pub use table::{
     Family, Group, RowNumber, counted_rows, families, group_of, internal_row, is_built_in, lookup,
-    may_be_of_loaded_module, may_fill_queue, resolve, resolve_with, row_number, rows, subcommands, unknown_command,
-    write_help,
+    may_be_of_loaded_module, may_fill_queue, may_serve_blocked, resolve, resolve_with, row_number, rows, subcommands,
+    unknown_command, write_help,
 };
 pub use time::write_time;
 

@@ -311,6 +311,13 @@ pub fn may_fill_queue(spec: &Spec) -> bool {
             && matches!(group_of(spec), Group::List | Group::SortedSet | Group::Stream)
 }
 
+/// Whether a command may serve a blocked client: as [`may_fill_queue`], or by putting a whole value under a key.
+pub fn may_serve_blocked(spec: &Spec) -> bool {
+    may_fill_queue(spec)
+        || spec.database_use == crate::DatabaseUse::Swap
+        || spec.flags.contains(Flags::DENYOOM) && matches!(group_of(spec), Group::Generic | Group::Geo)
+}
+
 /// Looks up the row of a command, or of a subcommand written as `container|name`. The lookup ignores case.
 pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
     find_row(name).map(|row| row.spec)

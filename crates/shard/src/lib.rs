@@ -120,7 +120,7 @@ pub use scripts::{
 };
 pub use sealer::seal_batches;
 pub use search::{Catalog, IndexStats};
-pub use shard::key_waiters::PlaceInLine;
+pub use shard::key_waiters::{KeyWaiters, PlaceInLine};
 pub use shard::reply_limit::{REPLY_BYTES_MIN, REPLY_DROPPED};
 pub use shard::{
     AWAIT_MAX_NS, AddOutcome, Applied, BatchOwner, Batches, BlockedTable, COMMAND_BYTES_MAX, ChangeOutputs,

@@ -66,6 +66,11 @@ impl Staged {
         self.request.iter_mut().for_each(|request| request.has_gap = true);
     }
 
+    /// Whether this is a step of a transaction across shards.
+    pub const fn is_step(&self) -> bool {
+        self.has_steps
+    }
+
     /// Whether the next write must wait for a new request, because an earlier reply is not in the log.
     pub fn needs_new_request(&self) -> bool {
         self.request.as_ref().is_some_and(|request| request.has_gap)

@@ -110,6 +110,9 @@ impl Connection {
             // counted it in the statistics.
             is_counted &= !self.mailbox.holds(is_unblock_reply);
         }
+        if commands::may_serve_blocked(spec) {
+            self.await_woken().await;
+        }
         let mark = self.exchange.reply.mark();
         self.take_replies();
         let reply = self.exchange.reply.since(mark);

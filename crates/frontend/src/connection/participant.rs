@@ -30,7 +30,7 @@ const RESERVE_FOR: Duration = Duration::from_millis(400);
 /// A shard accepts the time that a coordinator proposes, if its own clock is at most this far ahead.
 const TIME_BEHIND_MAX_MS: u64 = 25;
 /// How long a woken client stays first in its line, unless its transaction ends sooner.
-const FIRST_IN_LINE_FOR: Duration = Duration::from_millis(250);
+const FIRST_IN_LINE_FOR: Duration = Duration::from_secs(1);
 const SCRIPT_POLL_EVERY: Duration = Duration::from_millis(5);
 /// A workspace may grow by this much without any headroom, so that scripts with `allow-oom` can run.
 const GROWTH_BYTES_MIN: u64 = 1 << 20;
@@ -102,6 +102,11 @@ impl Connection {
                 write_functions(&replica.shard, known_version, &mut self.exchange.reply).await
             }
             Step::Await { database, keys, raw } => return self.await_keys(database, keys, &raw, stream).await,
+            Step::AwaitWoken => {
+                self.await_woken().await;
+                self.exchange.reply.integer(0);
+                Ok(())
+            }
         };
         if let Err(failure) = outcome {
             let reply = &mut self.exchange.reply;

@@ -384,6 +384,7 @@ impl Connection {
     /// Counts a socket read. A read of 0 bytes means that the client has closed its side.
     fn record_socket_read(&mut self, bytes: usize) {
         self.input_ended = bytes == 0;
+        self.exchange.input_read_by = None;
         self.filled = self.input.len() == self.input.capacity();
         self.counts().reads.fetch_add(1, Ordering::Relaxed);
         self.counts().bytes_in.fetch_add(bytes as u64, Ordering::Relaxed);

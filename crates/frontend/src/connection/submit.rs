@@ -17,6 +17,8 @@ impl Connection {
     pub(super) async fn await_replies(&mut self) {
         let mark = self.exchange.reply.mark();
         let _expected = DiskReservation::new(&self.session.replica.shard, self.exchange.staged.item_bytes());
+        // A woken client may need the keys that a transaction still locks. So its coordinator waits, after the last step.
+        let awaits_woken = !self.exchange.staged.is_empty() && !self.exchange.staged.is_step();
         if !self.exchange.staged.is_empty() {
             self.submit().await;
         }
@@ -28,6 +30,9 @@ impl Connection {
             }
         }
         self.claim = None;
+        if awaits_woken {
+            self.await_woken().await;
+        }
         if !self.exchange.forward_queue.is_empty() {
             Box::pin(self.forward()).await;
         }
@@ -38,6 +43,14 @@ impl Connection {
         self.session.limits.memory.release();
         if !self.exchange.held.is_empty() {
             Box::pin(self.finish_held(mark)).await;
+        }
+    }
+
+    /// Waits until the clients that are blocked on several shards have taken what this connection has written for them.
+    pub(super) async fn await_woken(&self) {
+        let waiters = &self.session.replica.shard.blocked.key_waiters;
+        if waiters.is_any() {
+            Box::pin(waiters.until_settled(self.route.client)).await;
         }
     }
 

@@ -15,6 +15,7 @@ mod write;
 use commands::{CommandError, Handler, Renamed, Renames, Spec};
 use proxy::transaction::step::STEP_COMMAND;
 use resp::{ArgumentRanges, Arguments};
+use tokio::time::Instant;
 
 use super::{Exchange, Next, ReadAccess, Session};
 use crate::client::registry::Client;
@@ -99,6 +100,10 @@ impl Session {
         exchange: &mut Exchange,
     ) -> Next {
         self.profile.set_last_command(Some(spec));
+        if self.replica.shard.blocked.key_waiters.is_any() && !self.multi.queues(spec) {
+            exchange.may_wake =
+                self.may_wake(spec, arguments, *exchange.input_read_by.get_or_insert_with(Instant::now));
+        }
         match spec.handler {
             _ if self.multi.queues(spec) => self.queue_in_multi(spec, arguments, exchange),
             Handler::Write(_) => self.stage_and_record(spec, arguments, exchange),

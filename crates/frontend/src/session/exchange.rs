@@ -7,6 +7,7 @@ use keyspace::Context;
 use proxy::queue::ForwardQueue;
 use resp::{Mark, Protocol, Reply};
 use shard::{IoCounters, Staged};
+use tokio::time::Instant;
 
 use super::held::HeldCommands;
 use super::{Barrier, Next};
@@ -28,6 +29,11 @@ pub(crate) struct Exchange {
     pub(crate) forward_queue: ForwardQueue,
     /// Commands that finish when the staged or forwarded ones have their replies.
     pub(crate) held: HeldCommands,
+    /// The last command may wake a client that is blocked on several shards, which is served before the next command.
+    pub(super) may_wake: bool,
+    /// A time after the last read of input, taken when it is first needed. Clients that block later may as well have
+    /// blocked after all commands of that input.
+    pub(crate) input_read_by: Option<Instant>,
     /// The connection must set the limit of `reply` before the next command.
     pub(crate) needs_limit: bool,
     /// `reply` has a placeholder for a reply that was too large.
@@ -74,6 +80,8 @@ impl Exchange {
             staged: Staged::default(),
             forward_queue: ForwardQueue::default(),
             held: HeldCommands::default(),
+            may_wake: false,
+            input_read_by: None,
             needs_limit: false,
             has_dropped_reply: false,
             barrier: Barrier::Pending,

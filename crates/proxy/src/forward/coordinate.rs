@@ -44,6 +44,7 @@ impl Forwarder {
         let published = std::mem::take(&mut coordinator.published);
         let spans_shards = coordinator.spans_shards;
         self.client.publish(&published).await;
+        coordinator.await_woken().await;
         match result {
             Ok(reply) => {
                 if let (Work::Command(raw), false) = (&work, spans_shards) {

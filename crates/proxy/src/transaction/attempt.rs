@@ -46,6 +46,8 @@ pub(super) struct Attempt<'t, 'a> {
     pub(super) checks_memory: bool,
     /// Whether a command of the client may add data. RENAME and SMOVE only move data, although their parts add some.
     pub(super) adds_data: bool,
+    /// The shards on which a command may serve a blocked client.
+    pub(super) filled: BTreeSet<ShardId>,
     id: AttemptId,
     /// The time that the attempt proposes to each shard, in ms since 1970.
     time_ms: u64,
@@ -78,6 +80,7 @@ impl<'t, 'a> Attempt<'t, 'a> {
             watched: BTreeMap::new(),
             checks_memory: true,
             adds_data: false,
+            filled: BTreeSet::new(),
             shards: BTreeMap::new(),
             began: now,
             opened: now,
@@ -147,7 +150,7 @@ impl<'t, 'a> Attempt<'t, 'a> {
     pub(super) async fn run(&mut self, operations: Vec<(ShardId, Operation)>) -> Result<Vec<Bytes>, Stop> {
         let (mut by_shard, mut order) = (BTreeMap::<ShardId, Vec<Operation>>::new(), Vec::new());
         for (shard, operation) in operations {
-            self.record_keys_of(&operation)?;
+            self.record_keys_of(shard, &operation)?;
             by_shard.entry(shard).or_default().push(operation);
             order.push(shard);
         }
@@ -166,13 +169,16 @@ impl<'t, 'a> Attempt<'t, 'a> {
         Ok(self.run(vec![(shard, operation)]).await?.pop().expect("each command has a reply"))
     }
 
-    fn record_keys_of(&mut self, operation: &Operation) -> Result<(), Stop> {
+    fn record_keys_of(&mut self, shard: ShardId, operation: &Operation) -> Result<(), Stop> {
         let mut ranges = ArgumentRanges::default();
         let Some((spec, arguments)) = operation.parse(&mut ranges) else { return Ok(()) };
         let keys = || spec.keys(arguments).into_iter().flatten().filter_map(|position| arguments.get(position));
         if let (Some(client), Handler::Read(_)) = (self.tracking_client, spec.handler) {
             // Track the keys BEFORE they are read, so that no later change is missed.
             self.sender.node.clients.track_reads(client, &mut keys());
+        }
+        if commands::may_serve_blocked(spec) {
+            self.filled.insert(shard);
         }
         keys().try_for_each(|key| self.record_key(key))
     }

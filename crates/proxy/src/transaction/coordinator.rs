@@ -1,5 +1,6 @@
 //! The coordinator of a transaction: makes attempts until one succeeds, or the client must get an error.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -7,11 +8,13 @@ use bytes::Bytes;
 use resp::Protocol;
 use shard::{Caller, HUNG_UP, Operation, PubSubMessage};
 use tokio::time::Instant;
+use topology::ShardId;
 
 use super::attempt::{Attempt, UsedKeys};
 use super::execute::Executor;
 use super::script::Scripts;
 use super::sender::StepSender;
+use super::step::Step;
 use super::{RUN_TIME_MAX, Stop, Work};
 use crate::patience::Patience;
 use crate::queue::null_array;
@@ -39,6 +42,8 @@ pub(crate) struct Coordinator<'a> {
     pub(crate) published: Vec<PubSubMessage>,
     /// Whether the last attempt has used more than one shard.
     pub(crate) spans_shards: bool,
+    /// The shards on which the committed attempt may have woken a blocked client.
+    filled: BTreeSet<ShardId>,
 }
 
 impl<'a> Coordinator<'a> {
@@ -54,6 +59,7 @@ impl<'a> Coordinator<'a> {
             scripts,
             published,
             spans_shards: false,
+            filled: BTreeSet::new(),
         }
     }
 
@@ -96,6 +102,14 @@ impl<'a> Coordinator<'a> {
         }
     }
 
+    /// Waits until the blocked clients that the transaction has woken are served. A client that was blocked itself must
+    /// have left its line, or it would wait for those who wait for it.
+    pub(crate) async fn await_woken(&mut self) {
+        let steps = std::mem::take(&mut self.filled).into_iter().map(|shard| (shard, Step::AwaitWoken));
+        // The transaction is committed whatever the answers are.
+        drop(self.sender.send_all(steps).await);
+    }
+
     /// Makes one attempt. Also returns how long it has run, and when a step last succeeded.
     async fn attempt(
         &mut self,
@@ -127,6 +141,7 @@ impl<'a> Coordinator<'a> {
             }
             (self.spans_shards, committing) = (executor.attempt.spans_shards(), Some(Instant::now()));
             executor.attempt.commit().await?;
+            self.filled = std::mem::take(&mut executor.attempt.filled);
             fixed.into_iter().for_each(|raw| *work = Work::Command(raw));
             Ok(reply)
         }

@@ -55,6 +55,8 @@ pub enum Step {
     Functions(Option<u64>),
     /// Waits until the blocking command `raw` could get a reply from one of `keys`: 0.
     Await { database: u8, keys: Vec<Bytes>, raw: Bytes },
+    /// Waits until the commands in [`Step::Await`] that the connection's writes have woken are served: 0.
+    AwaitWoken,
 }
 
 /// The content of [`Step::Run`].
@@ -167,6 +169,7 @@ impl Field for Step {
             Self::CacheScript(body) => (10_u8, body.clone()).put(out),
             Self::Functions(known_version) => (11_u8, *known_version).put(out),
             Self::Await { database, keys, raw } => (12_u8, (*database, (keys.clone(), raw.clone()))).put(out),
+            Self::AwaitWoken => 13_u8.put(out),
         }
     }
 
@@ -197,6 +200,7 @@ impl Field for Step {
             10 => Self::CacheScript(take_field(rest)?),
             11 => Self::Functions(take_field(rest)?),
             12 => Self::Await { database: take_database(rest)?, keys: take_field(rest)?, raw: take_field(rest)? },
+            13 => Self::AwaitWoken,
             _ => return None,
         })
     }

@@ -41,7 +41,7 @@ pub struct BlockedTable {
     /// A command was not retried, because one of its keys was locked.
     pub(crate) has_skipped: AtomicBool,
     /// The commands that also wait on other shards.
-    pub(crate) key_waiters: KeyWaiters,
+    pub key_waiters: KeyWaiters,
 }
 
 impl BlockedTable {
@@ -67,9 +67,11 @@ impl BlockedTable {
         result
     }
 
-    /// How many keys clients wait for, and how many of those keys unblock a client when they are deleted.
+    /// How many keys clients wait for, and how many of those keys unblock a client when they are deleted. Each
+    /// line of [`KeyWaiters`] counts as a key.
     pub fn waited_keys(&self) -> (usize, usize) {
-        if self.is_any() { self.commands.lock().key_counts() } else { (0, 0) }
+        let (keys, on_delete) = if self.is_any() { self.commands.lock().key_counts() } else { (0, 0) };
+        (keys + self.key_waiters.line_count(), on_delete)
     }
 }
 

@@ -182,7 +182,7 @@ impl<'a> Turn<'a> {
         self.reporting.take(&mut effects, self.client);
         if effects.changed {
             if self.shard.blocked.key_waiters.is_any() {
-                self.shard.blocked.key_waiters.wake(&effects.touched);
+                self.shard.blocked.key_waiters.wake(&effects, self.client);
             }
             self.record_touched(&mut effects);
         }
