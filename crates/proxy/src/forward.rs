@@ -37,7 +37,7 @@ use tokio::time::Instant;
 use topology::{NodeId, ShardId};
 
 use self::coordinate::Coordinated;
-use self::order::Schedule;
+use self::order::{Combining, Schedule};
 use crate::connections::BackendLinks;
 use crate::context::ClientContext;
 use crate::host::ProxyClient;
@@ -127,12 +127,15 @@ impl Forwarder {
         let patience = &Patience::new(if needs_shards { self.timeout } else { self.timeout.min(INFO_TIMEOUT) });
         let mut query_began = Instant::now();
         let mut held_before = None;
-        let mut may_combine = self.needs_schedule() && !self.has_waited;
+        let mut combining = Combining::default();
+        if self.has_waited || !self.needs_schedule() {
+            combining.stop();
+        }
         loop {
             let begun = Instant::now();
             let mut round = match self.forward_queue.items.iter().position(|item| !item.is_answered()) {
-                Some(next) if may_combine && let Some(count) = self.count_to_combine(next) => {
-                    may_combine = Box::pin(self.combine(next..next + count)).await;
+                Some(next) if let Some(positions) = self.find_combinable(next, &mut combining) => {
+                    Box::pin(self.combine(positions, &mut combining)).await;
                     Round { has_progressed: true, ..Round::default() }
                 }
                 Some(next) if self.forward_queue.items[next].awaits_coordinator() => {

@@ -5,7 +5,6 @@
 //! across shards. If that is refused, they run in rounds after all, and each gets its own outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 use commands::{AcrossShards, Flags, Handler, KeySpecFlags};
 use config::PipelineOrder;
@@ -69,6 +68,20 @@ impl<'a> Schedule<'a> {
     }
 }
 
+/// How far a pipeline has been searched for commands to combine.
+#[derive(Default)]
+pub(super) struct Combining {
+    /// The commands before this position run in rounds, unless they are combined already.
+    examined_until: usize,
+}
+
+impl Combining {
+    /// Lets the rest of the pipeline run in rounds.
+    pub(super) const fn stop(&mut self) {
+        self.examined_until = usize::MAX;
+    }
+}
+
 fn may_wake_client(item: &QueuedForward) -> bool {
     item.runs_script() || item.effect == Effect::Unstored || commands::may_fill_queue(item.spec)
 }
@@ -112,42 +125,49 @@ impl Forwarder {
         self.node.control.serves_cluster() && self.forward_queue.items.iter().skip(1).any(may_wait)
     }
 
-    /// How many commands from `first` on are quicker as one transaction.
-    pub(super) fn count_to_combine(&self, first: usize) -> Option<usize> {
+    /// The positions of the commands from `first` on that are quicker as one transaction.
+    pub(super) fn find_combinable(&self, first: usize, combining: &mut Combining) -> Option<Vec<usize>> {
+        if first < combining.examined_until {
+            return None;
+        }
         let items = &self.forward_queue.items[first..];
         let items = &items[..items.iter().take_while(|item| is_combinable(item)).count()];
-        let items = &items[..count_before_removal(items)];
-        let shard_map = self.node.control.shard_map();
-        let mut schedule = Schedule::new(self.order, shard_map.as_ref());
-        let plain = items.iter().filter(|item| !item.awaits_coordinator());
-        let last_round = plain.map(|item| schedule.add(item)).max().unwrap_or(0);
-        let transaction_count = items.iter().filter(|item| item.awaits_coordinator()).count();
-        (last_round >= TRANSACTION_ROUNDS || transaction_count > 1).then_some(items.len())
+        let positions: Vec<usize> = (first..first + count_before_removal(items)).collect();
+        combining.examined_until = positions.last().unwrap_or(&first) + 1;
+        self.is_worth_combining(&positions).then_some(positions)
     }
 
-    /// Runs these commands as one transaction. Returns whether it has succeeded. If it has had no effect, the commands
-    /// stay without replies.
-    pub(super) async fn combine(&mut self, positions: Range<usize>) -> bool {
-        let items = &self.forward_queue.items[positions.clone()];
-        let raw = items.iter().map(|item| &item.plan.parts[0].raw[..]).collect::<Vec<_>>().concat();
+    fn is_worth_combining(&self, positions: &[usize]) -> bool {
+        let items = || positions.iter().map(|position| &self.forward_queue.items[*position]);
+        let shard_map = self.node.control.shard_map();
+        let mut schedule = Schedule::new(self.order, shard_map.as_ref());
+        let plain = items().filter(|item| !item.awaits_coordinator());
+        let last_round = plain.map(|item| schedule.add(item)).max().unwrap_or(0);
+        last_round >= TRANSACTION_ROUNDS || items().filter(|item| item.awaits_coordinator()).count() > 1
+    }
+
+    /// Runs these commands as one transaction. If that has no effect, they stay without replies.
+    pub(super) async fn combine(&mut self, positions: Vec<usize>, combining: &mut Combining) {
+        let items = positions.iter().map(|position| &self.forward_queue.items[*position]);
+        let raw = items.map(|item| &item.plan.parts[0].raw[..]).collect::<Vec<_>>().concat();
         let coordinated = self.coordinate(Work::Multi(raw.into(), None)).await;
-        let items = &mut self.forward_queue.items[positions];
+        let items = &mut self.forward_queue.items;
         match coordinated {
             Coordinated::Reply(array) => {
                 let mut start = 1 + array.iter().position(|byte| *byte == b'\n').expect("an array has a header");
-                for item in items {
+                for position in positions {
                     let end = skip_value(&array, start).expect("each command has a reply");
-                    item.replies[0] = Some(array.slice(std::mem::replace(&mut start, end)..end));
+                    items[position].replies[0] = Some(array.slice(std::mem::replace(&mut start, end)..end));
                 }
-                return true;
+                return;
             }
             Coordinated::Uncertain(reply) => {
-                items.iter_mut().for_each(|item| item.replies[0] = Some(reply.clone()));
+                positions.into_iter().for_each(|position| items[position].replies[0] = Some(reply.clone()));
                 (self.has_failed, self.has_waited) = (true, true);
             }
             Coordinated::Unavailable(_) => self.has_waited = true,
             Coordinated::Refused(_) | Coordinated::Unsupported => (),
         }
-        false
+        combining.stop();
     }
 }
