@@ -87,3 +87,24 @@ fn a_client_that_is_blocked_on_several_shards_is_served_before_the_next_command(
         serve(&mut sidecar.client(), ("BLPOP {c}none {b} 0", &steps, "[{b} x]"));
     }
 }
+
+#[test]
+fn a_long_pipeline_serves_a_blocked_client_before_its_next_command() {
+    let (nodes, sidecar) = cluster_with_sidecar(&[]);
+    let writer = &mut sidecar.client();
+    // These would need so many rounds that they run as one transaction.
+    let others = || (0..20).flat_map(|_| ["ZADD {a}z XX 1 m => 0", "ZADD {c}z XX 1 m => 0"]);
+    let cases: [(&str, &[&str], &str); 6] = [
+        ("BLPOP {b} 0", &["RPUSH {b} x => 1", "LTRIM {b} 1 0 => OK"], "[{b} x]"),
+        ("BLPOP {b} 0", &["RPUSH {b} x => 1", "LREM {b} 0 x => 0"], "[{b} x]"),
+        ("BLPOP {b} 0", &["LPUSH {b} x => 1", "LPUSH {b} y => 1", "LPOP {b} => y"], "[{b} x]"),
+        ("BLPOP {a} {b} 0", &["RPUSH {b} x => 1", "LLEN {b} => 0"], "[{b} x]"),
+        ("BZPOPMIN {b} 0", &["ZADD {b} 1 x => 1", "ZREM {b} x => 0"], "[{b} x 1]"),
+        ("XREAD BLOCK 0 STREAMS {b} $", &["XADD {b} 1 f v => 1-0", "XTRIM {b} MAXLEN 0 => 1"], "[[{b} [[1-0 [f v]]]]]"),
+    ];
+    for (wait, steps, reply) in cases {
+        let mut waiter = block(proxied(&nodes.list[1]), &nodes.list[0], wait);
+        check(writer, &others().chain(steps.iter().copied()).chain(others()).collect::<Vec<_>>());
+        assert_eq!(receive(&mut waiter), reply, "{steps:?}");
+    }
+}

@@ -33,6 +33,7 @@ use commands::{Growth, KeySpecFlags, Spec};
 use keyspace::ValueType;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply};
 use slot::Slot;
+use tokio::time::Instant;
 
 use crate::exactly_once::RequestId;
 use crate::route::Route;
@@ -69,6 +70,7 @@ pub(crate) struct BlockedCommand {
     pub(crate) stale: bool,
     /// For a proxy client: the request under which every replica stores the reply.
     pub(crate) request: Option<RequestId>,
+    since: Instant,
     phase: BlockedPhase,
     reason: Option<UnblockReason>,
 }
@@ -168,7 +170,20 @@ impl BlockedCommand {
             };
         let (writes, raw) = (spec.is_write(), raw.into());
         let phase = BlockedPhase::Waiting;
-        Self { route, protocol, database, raw, wants, writes, growth_bytes, stale, request: None, phase, reason: None }
+        Self {
+            route,
+            protocol,
+            database,
+            raw,
+            wants,
+            writes,
+            growth_bytes,
+            stale,
+            request: None,
+            since: Instant::now(),
+            phase,
+            reason: None,
+        }
     }
 
     /// Parses the stored command. Returns its row in the command table, and its arguments.
@@ -369,6 +384,12 @@ impl BlockedCommands {
     /// read commands.
     pub(crate) fn is_waited_for(&self, database: u8, key: &[u8], writes: bool) -> bool {
         self.on(database, key).any(|(_, command)| command.writes == writes)
+    }
+
+    /// Whether a command that has blocked by this time waits for a key of this name, in any database.
+    pub(crate) fn has_waiter(&self, key: &[u8], blocked_by: Instant) -> bool {
+        let mut oldest = self.keys.keys().filter_map(|database| self.on(*database, key).next());
+        oldest.any(|(_, command)| command.since <= blocked_by)
     }
 
     /// The commands that wait for a key, in order.

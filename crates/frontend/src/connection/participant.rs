@@ -102,6 +102,10 @@ impl Connection {
                 write_functions(&replica.shard, known_version, &mut self.exchange.reply).await
             }
             Step::Await { database, keys, raw } => return self.await_keys(database, keys, &raw, stream).await,
+            Step::WaitedKeys { keys, age_ms } => {
+                write_waited(&replica.shard, keys, Duration::from_millis(age_ms), &mut self.exchange.reply);
+                Ok(())
+            }
             Step::AwaitWoken => {
                 self.await_woken().await;
                 self.exchange.reply.integer(0);
@@ -375,6 +379,14 @@ async fn decide(node: &Service, replica: &Replica, id: TransactionId, reply: &mu
     let data = replica.shard.data.read_unless_script().await.ok_or(Failure::NotHere)?;
     reply.integer(data.transactions.commits().get(&id).map_or(0, |commit| commit.time_ms.max(1).cast_signed()));
     Ok(())
+}
+
+/// Writes the keys for which a client has been blocked for at least `age`.
+fn write_waited(shard: &Shard, mut keys: Vec<Bytes>, age: Duration, reply: &mut Reply) {
+    let blocked_by = Instant::now().checked_sub(age);
+    keys.retain(|key| blocked_by.is_some_and(|blocked_by| shard.blocked.has_waiter(key, blocked_by)));
+    reply.array(keys.len());
+    keys.iter().for_each(|key| reply.bulk(key));
 }
 
 async fn find_script(shard: &Shard, hash: &[u8], wants_body: bool, reply: &mut Reply) -> Outcome {

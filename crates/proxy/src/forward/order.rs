@@ -3,20 +3,27 @@
 //! A command that must follow an earlier one on another shard goes into a later round, and so do the later commands for
 //! its own shard. Each round costs a commit. So commands that would need many rounds are *combined* into one transaction
 //! across shards. If that is refused, they run in rounds after all, and each gets its own outcome.
+//!
+//! A blocked client is served between two commands, which a transaction does not allow. So the proxy first asks the
+//! leaders which keys have blocked clients, and a command that adds to such a key runs in a round.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
-use commands::{AcrossShards, Flags, Handler, KeySpecFlags};
+use bytes::Bytes;
+use commands::{AcrossShards, Flags, Handler};
 use config::PipelineOrder;
 use control::ShardMap;
 use resp::{ArgumentRanges, parse_stored, skip_value};
+use tokio::time::Instant;
 use topology::ShardId;
 
 use super::Forwarder;
 use super::coordinate::Coordinated;
 use crate::merge::Merge;
 use crate::queue::{Effect, QueuedForward};
-use crate::transaction::Work;
+use crate::transaction::sender::StepSender;
+use crate::transaction::{Stop, Work, blocking};
 
 /// A transaction across shards takes about as long as this many rounds.
 const TRANSACTION_ROUNDS: usize = 4;
@@ -73,6 +80,9 @@ impl<'a> Schedule<'a> {
 pub(super) struct Combining {
     /// The commands before this position run in rounds, unless they are combined already.
     examined_until: usize,
+    /// When the leaders first named their blocked clients. Those that block later may as well have blocked after the
+    /// pipeline, so workers that keep coming back do not cut it into ever more pieces.
+    first_answered: Option<Instant>,
 }
 
 impl Combining {
@@ -97,23 +107,15 @@ fn is_combinable(item: &QueuedForward) -> bool {
         && (!item.awaits_coordinator() || spec.is_write() && matches!(spec.across_shards, AcrossShards::Split(_)))
 }
 
-/// How many of these commands come before one that pops from, deletes or replaces a queue that they have filled. A
-/// blocked client is served between the two, and so only after a transaction.
-fn count_before_removal(items: &[QueuedForward]) -> usize {
-    let (mut filled, mut ranges) = (BTreeSet::<Vec<u8>>::new(), ArgumentRanges::default());
-    let removes = |item: &QueuedForward| {
-        let arguments = parse_stored(&item.plan.parts[0].raw, &mut ranges).expect("it was written as a command");
-        let keys = || item.spec.keys(arguments).into_iter().flatten().filter_map(|position| arguments.get(position));
-        let removes = keys().enumerate().filter(|(_, key)| filled.contains(*key)).any(|(number, _)| {
-            let key_use = item.spec.key_use(number, arguments);
-            [KeySpecFlags::TAKE, KeySpecFlags::RM, KeySpecFlags::OW].into_iter().any(|flags| key_use.contains(flags))
-        });
-        if commands::may_fill_queue(item.spec) {
-            filled.extend(keys().map(<[u8]>::to_vec));
-        }
-        removes
-    };
-    items.iter().position(removes).unwrap_or(items.len())
+/// The keys on which a command may serve a blocked client.
+fn filled_keys(item: &QueuedForward) -> Vec<Bytes> {
+    if !commands::may_serve_blocked(item.spec) {
+        return Vec::new();
+    }
+    let mut ranges = ArgumentRanges::default();
+    let arguments = parse_stored(&item.plan.parts[0].raw, &mut ranges).expect("it was written as a command");
+    let keys = item.spec.keys(arguments).into_iter().flatten().filter_map(|position| arguments.get(position));
+    keys.map(Bytes::copy_from_slice).collect()
 }
 
 impl Forwarder {
@@ -130,9 +132,9 @@ impl Forwarder {
         if first < combining.examined_until {
             return None;
         }
-        let items = &self.forward_queue.items[first..];
-        let items = &items[..items.iter().take_while(|item| is_combinable(item)).count()];
-        let positions: Vec<usize> = (first..first + count_before_removal(items)).collect();
+        let open = self.forward_queue.items.iter().enumerate().skip(first).filter(|(_, item)| !item.is_answered());
+        let positions: Vec<usize> =
+            open.map_while(|(position, item)| is_combinable(item).then_some(position)).collect();
         combining.examined_until = positions.last().unwrap_or(&first) + 1;
         self.is_worth_combining(&positions).then_some(positions)
     }
@@ -146,8 +148,41 @@ impl Forwarder {
         last_round >= TRANSACTION_ROUNDS || items().filter(|item| item.awaits_coordinator()).count() > 1
     }
 
-    /// Runs these commands as one transaction. If that has no effect, they stay without replies.
-    pub(super) async fn combine(&mut self, positions: Vec<usize>, combining: &mut Combining) {
+    /// Runs these commands as one transaction, up to the first that may serve a blocked client. If that has no effect,
+    /// they stay without replies.
+    pub(super) async fn combine(&mut self, mut positions: Vec<usize>, combining: &mut Combining) {
+        let began = Instant::now();
+        let age = combining.first_answered.map_or(Duration::ZERO, |answered| began - answered);
+        let Ok(serving) = self.first_to_serve(&positions, age).await else {
+            self.has_waited |= began.elapsed() >= self.timeout;
+            return combining.stop();
+        };
+        combining.first_answered.get_or_insert_with(Instant::now);
+        if let Some(serving) = serving {
+            positions.retain(|position| *position < serving);
+            combining.examined_until = serving + 1;
+        }
+        if self.is_worth_combining(&positions) {
+            self.run_combined(positions, combining).await;
+        }
+    }
+
+    /// The first of these commands that may serve a client which has been blocked for at least `age`.
+    async fn first_to_serve(&mut self, positions: &[usize], age: Duration) -> Result<Option<usize>, Stop> {
+        let mut first_fills = BTreeMap::new();
+        for &position in positions {
+            for key in filled_keys(&self.forward_queue.items[position]) {
+                first_fills.entry(key).or_insert(position);
+            }
+        }
+        let (node, client_context, address) = (&*self.node, &self.client_context, self.client.address());
+        let mut sender =
+            StepSender { node, links: &mut self.links, client_context, address, timeout: self.timeout, replies: None };
+        let waited = blocking::waited_keys(&mut sender, first_fills.keys().cloned().collect(), age).await?;
+        Ok(waited.iter().filter_map(|key| first_fills.get(key)).copied().min())
+    }
+
+    async fn run_combined(&mut self, positions: Vec<usize>, combining: &mut Combining) {
         let items = positions.iter().map(|position| &self.forward_queue.items[*position]);
         let raw = items.map(|item| &item.plan.parts[0].raw[..]).collect::<Vec<_>>().concat();
         let coordinated = self.coordinate(Work::Multi(raw.into(), None)).await;

@@ -57,6 +57,8 @@ pub enum Step {
     Await { database: u8, keys: Vec<Bytes>, raw: Bytes },
     /// Waits until the commands in [`Step::Await`] that the connection's writes have woken are served: 0.
     AwaitWoken,
+    /// Asks for which of these keys, in any database, a client has been blocked for at least `age_ms`: an array of them.
+    WaitedKeys { keys: Vec<Bytes>, age_ms: u64 },
 }
 
 /// The content of [`Step::Run`].
@@ -170,6 +172,7 @@ impl Field for Step {
             Self::Functions(known_version) => (11_u8, *known_version).put(out),
             Self::Await { database, keys, raw } => (12_u8, (*database, (keys.clone(), raw.clone()))).put(out),
             Self::AwaitWoken => 13_u8.put(out),
+            Self::WaitedKeys { keys, age_ms } => (14_u8, (keys.clone(), *age_ms)).put(out),
         }
     }
 
@@ -201,6 +204,7 @@ impl Field for Step {
             11 => Self::Functions(take_field(rest)?),
             12 => Self::Await { database: take_database(rest)?, keys: take_field(rest)?, raw: take_field(rest)? },
             13 => Self::AwaitWoken,
+            14 => Self::WaitedKeys { keys: take_field(rest)?, age_ms: take_field(rest)? },
             _ => return None,
         })
     }

@@ -7,6 +7,7 @@ use keyspace::{Context, Keyspace, ValueType};
 use parking_lot::Mutex;
 use resp::ArgumentRanges;
 use slot::Slot;
+use tokio::time::Instant;
 
 use super::key_waiters::KeyWaiters;
 use super::{AWAIT_MAX_NS, Batch, Batches, HOLD_MAX_NS, ServingState, Shard, WriteRefusal};
@@ -65,6 +66,12 @@ impl BlockedTable {
         let result = action(&mut blocked);
         self.count.store(blocked.len(), Ordering::Release);
         result
+    }
+
+    /// Whether a client that has blocked by this time waits for a key of this name, in any database.
+    pub fn has_waiter(&self, key: &[u8], blocked_by: Instant) -> bool {
+        self.is_any() && self.commands.lock().has_waiter(key, blocked_by)
+            || self.key_waiters.is_any() && self.key_waiters.has_waiter(key, blocked_by)
     }
 
     /// How many keys clients wait for, and how many of those keys unblock a client when they are deleted. Each
