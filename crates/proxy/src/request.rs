@@ -225,7 +225,8 @@ impl ShardCall<'_> {
     }
 
     /// Never completes if the client of a blocking command has closed its socket, because each message tells the leader
-    /// that the client is there ([`crate::roll_call`]). The client's connection finds the close too, and drops the request.
+    /// that the client is there ([`crate::roll_call`]). The client's connection finds the close too, and drops the
+    /// request.
     async fn stop_if_hung_up(&self) {
         if self.ending.is_some() && self.node.clients.kill_if_hung_up(self.client) {
             std::future::pending::<()>().await;

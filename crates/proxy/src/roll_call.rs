@@ -1,7 +1,8 @@
 //! Asks a proxy whether its blocked client is still connected, for the roll call of a shard (`shard/roll_call.rs`).
 //!
-//! A backend cannot send requests to a proxy, but the proxy of a blocked client always polls. So the backend answers the
-//! poll early. The proxy then checks the client's socket, and polls again only if it is open. That poll is the answer.
+//! A backend cannot send requests to a proxy, but the proxy of a blocked client always polls. So the backend answers
+//! the poll early. The proxy then checks the client's socket, and polls again only if it is open. That poll is the
+//! answer.
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -26,7 +27,8 @@ enum State {
 }
 
 impl RollCall {
-    /// Sends on `present` when the proxy has confirmed its client. Drops it if the request or the connection ends first.
+    /// Sends on `present` when the proxy has confirmed its client. Drops it if the request or the connection ends
+    /// first.
     pub fn ask(&self, present: oneshot::Sender<()>) {
         let mut state = self.state.lock();
         if !matches!(*state, State::Closed) {

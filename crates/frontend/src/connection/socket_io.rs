@@ -258,8 +258,8 @@ impl Connection {
         }
     }
 
-    /// Waits until CLIENT PAUSE ends. `false`: the connection has to close. As in Valkey, the paused commands of a client
-    /// that has closed its side never run.
+    /// Waits until CLIENT PAUSE ends. `false`: the connection has to close. As in Valkey, the paused commands of a
+    /// client that has closed its side never run.
     pub(super) async fn wait_for_pause_end(&mut self, stream: &mut DynStream) -> bool {
         let (io, mailbox) = (Rc::clone(&self.io), Rc::clone(&self.mailbox));
         // CLIENT UNBLOCK does not end this wait.

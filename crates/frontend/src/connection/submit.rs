@@ -17,7 +17,8 @@ impl Connection {
     pub(super) async fn await_replies(&mut self) {
         let mark = self.exchange.reply.mark();
         let _expected = DiskReservation::new(&self.session.replica.shard, self.exchange.staged.item_bytes());
-        // A woken client may need the keys that a transaction still locks. So its coordinator waits, after the last step.
+        // A woken client may need the keys that a transaction still locks. So its coordinator waits, after the last
+        // step.
         let awaits_woken = !self.exchange.staged.is_empty() && !self.exchange.staged.is_step();
         if !self.exchange.staged.is_empty() {
             self.submit().await;

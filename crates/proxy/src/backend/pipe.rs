@@ -105,8 +105,8 @@ impl BackendPipe {
         (self.output, self.ends) = (Vec::new(), ReplyEnds::default());
     }
 
-    /// Collects replies until all have arrived, `wait_ms` has passed, or there is a roll call. Returns the answer for the
-    /// proxy.
+    /// Collects replies until all have arrived, `wait_ms` has passed, or there is a roll call. Returns the answer for
+    /// the proxy.
     pub(super) async fn collect_replies(mut self: Box<Self>, busy: Busy<'_>, wait_ms: u32) -> Bytes {
         let (ending, pacing) = (Arc::clone(&busy.ending), &busy.backend.pacing);
         let client = Arc::clone(&self.client);

@@ -57,7 +57,8 @@ pub enum Step {
     Await { database: u8, keys: Vec<Bytes>, raw: Bytes },
     /// Waits until the commands in [`Step::Await`] that the connection's writes have woken are served: 0.
     AwaitWoken,
-    /// Asks for which of these keys, in any database, a client has been blocked for at least `age_ms`: an array of them.
+    /// Asks for which of these keys, in any database, a client has been blocked for at least `age_ms`: an array of
+    /// them.
     WaitedKeys { keys: Vec<Bytes>, age_ms: u64 },
 }
 

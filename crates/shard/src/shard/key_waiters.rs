@@ -4,8 +4,8 @@
 //! Commands that compete for the same elements stand in one line. Only the first of a line watches the key, and it stays
 //! first until its transaction has ended. So a new element wakes one client.
 //!
-//! One server serves a blocked client before the next command runs. So a writer that has woken a line gets its reply only
-//! when the line has *settled*: it is empty, or its first command has found nothing since the write.
+//! One server serves a blocked client before the next command runs. So a writer that has woken a line gets its reply
+//! only when the line has *settled*: it is empty, or its first command has found nothing since the write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,10 +1,12 @@
-//! The roll call: before a batch pops an element for a proxy client, the leader asks whether that client is still there.
+//! The roll call: before a batch pops an element for a proxy client, the leader asks whether that client is still
+//! there.
 //!
 //! The client's socket is on another node, and the news of its close may arrive later than a push that was sent after
-//! it. So the sealer holds a batch that would serve such clients, and seals it when their proxies have answered. The held
-//! batch takes no more commands, so every answer is younger than every push in it.
+//! it. So the sealer holds a batch that would serve such clients, and seals it when their proxies have answered. The
+//! held batch takes no more commands, so every answer is younger than every push in it.
 //!
-//! The command of a client that does not answer ends as "not run". If its proxy was only slow, it sends the command again.
+//! The command of a client that does not answer ends as "not run". If its proxy was only slow, it sends the command
+//! again.
 
 use std::sync::Arc;
 use std::time::Duration;
