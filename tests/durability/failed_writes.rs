@@ -41,6 +41,17 @@ fn a_master_hands_over_and_lives_on_when_the_limit_on_the_size_of_files_is_lower
 #[test]
 #[ignore = "needs cc"]
 fn a_server_serves_reads_while_a_file_takes_no_write_and_resumes_by_itself() {
+    fill_each_file("FAULT_FULL");
+}
+
+#[test]
+#[ignore = "needs cc"]
+fn a_server_serves_reads_while_a_file_cannot_be_synced_and_resumes_by_itself() {
+    fill_each_file("FAULT_SYNC_FULL");
+}
+
+/// Applies this fault of `faults.c` to one file after the other.
+fn fill_each_file(fault: &str) {
     let (directory, port) = (Directory::new(), free_port());
     let (library, switch) = (directory.join("faults.so"), directory.join("full"));
     let mut cc = outside_program("cc");
@@ -48,7 +59,7 @@ fn a_server_serves_reads_while_a_file_takes_no_write_and_resumes_by_itself() {
     assert!(cc.status().expect("it starts").success());
     let start = || {
         let mut server = command(CAIRN, port, &directory, &[]);
-        server.env("LD_PRELOAD", &library).env("FAULT_FULL", &switch).envs([("FAULT_HANG", ""), ("FAULT_CUT", "")]);
+        server.env("LD_PRELOAD", &library).env(fault, &switch).envs([("FAULT_HANG", ""), ("FAULT_CUT", "")]);
         let process = Process::start(server, &directory.join("log"));
         wait_for("a server", || answers(port).then_some(()));
         process

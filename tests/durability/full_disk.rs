@@ -94,7 +94,7 @@ impl OnSmallDisk {
     /// Fills the disk with a file until only this many bytes are free.
     fn fill(&self, left_bytes: u64) {
         let chunk = vec![0; 1 << 20];
-        let mut file = fs::File::create(self.filler()).expect("a file");
+        let mut file = fs::File::options().create(true).append(true).open(self.filler()).expect("a file");
         let mut left = self.free_bytes().saturating_sub(left_bytes);
         while left > 0 {
             let length = chunk.len().min(usize::try_from(left).expect("a small disk"));
@@ -420,6 +420,8 @@ fn a_full_disk_stops_writes_and_neither_reads_nor_starts() {
         assert_eq!(client.run(&format!("DEL {}", key(number))), Value::Integer(1));
     }
     for _ in 0..3 {
+        // Another program takes whatever a start has freed.
+        server.fill(0);
         server.restart();
         let mut client = server.client();
         assert_eq!(client.run("DBSIZE"), Value::Integer(i64::try_from(KEYS / 2 + 1).expect("few")));

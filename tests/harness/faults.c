@@ -1,6 +1,7 @@
 // Loaded into a server with LD_PRELOAD. While the file $FAULT_HANG exists, its syncs hang. While the file $FAULT_CUT
 // exists, it cannot send on connections that it has opened to the port in that file. While the file $FAULT_FULL
-// exists, it cannot write to the files whose paths begin with the text in that file.
+// exists, it cannot write to the files whose paths begin with the text in that file. $FAULT_SYNC_FULL does the same to
+// its syncs.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <netinet/in.h>
@@ -27,9 +28,9 @@ static int is_cut(int fd) {
     return found == 1 && getpeername(fd, (struct sockaddr *)&peer, &length) == 0 && ntohs(peer.sin_port) == port;
 }
 
-static int is_full(int fd) {
+static int is_full(const char *fault, int fd) {
     char link[32], prefix[512], path[512] = "";
-    FILE *file = fopen(getenv("FAULT_FULL"), "r");
+    FILE *file = fopen(getenv(fault) ?: "", "r");
     if (!file) return 0;
     size_t length = fread(prefix, 1, sizeof prefix, file);
     fclose(file);
@@ -49,20 +50,20 @@ static ssize_t reset(void) {
 
 int fsync(int fd) {
     hang();
-    return syscall(SYS_fsync, fd);
+    return is_full("FAULT_SYNC_FULL", fd) ? no_space() : syscall(SYS_fsync, fd);
 }
 
 int fdatasync(int fd) {
     hang();
-    return syscall(SYS_fdatasync, fd);
+    return is_full("FAULT_SYNC_FULL", fd) ? no_space() : syscall(SYS_fdatasync, fd);
 }
 
 ssize_t write(int fd, const void *bytes, size_t length) {
-    return is_full(fd) ? no_space() : syscall(SYS_write, fd, bytes, length);
+    return is_full("FAULT_FULL", fd) ? no_space() : syscall(SYS_write, fd, bytes, length);
 }
 
 ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t offset) {
-    return is_full(fd) ? no_space() : syscall(SYS_pwrite64, fd, bytes, length, offset);
+    return is_full("FAULT_FULL", fd) ? no_space() : syscall(SYS_pwrite64, fd, bytes, length, offset);
 }
 
 ssize_t send(int fd, const void *bytes, size_t length, int flags) {

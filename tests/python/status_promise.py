@@ -53,7 +53,6 @@ class Node:
         elif self is nodes[1]:
             flags += ["--replicaof", "127.0.0.1", nodes[0].port]
         faults = {"LD_PRELOAD": home / "faults.so", "FAULT_HANG": self.hang, "FAULT_CUT": self.cut}
-        faults["FAULT_FULL"] = ""
         self.process = subprocess.Popen([binary, *map(str, flags)], env=os.environ | faults)
 
     def kill(self):

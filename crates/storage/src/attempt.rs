@@ -61,11 +61,14 @@ pub(crate) fn run<T: Send + 'static>(
     }
 }
 
-/// The lack of threads, memory or file descriptors that has caused a panic. sled unwraps these errors, so only the text
-/// has them.
+/// The lack of threads, memory, file descriptors or disk space that has caused a panic. sled unwraps these errors, so only
+/// the text has them.
 fn shortage_in(panic: &str) -> Option<io::Error> {
     let is_named = |errno: &Errno| panic.contains(&format!("Os {{ code: {},", errno.raw_os_error()));
-    [Errno::AGAIN, Errno::NOMEM, Errno::MFILE, Errno::NFILE].into_iter().find(is_named).map(io::Error::from)
+    [Errno::AGAIN, Errno::NOMEM, Errno::MFILE, Errno::NFILE, Errno::NOSPC, Errno::DQUOT]
+        .into_iter()
+        .find(is_named)
+        .map(io::Error::from)
 }
 
 /// Like [`run`], but a panic in sled's thread pool counts too. One such call runs at a time.

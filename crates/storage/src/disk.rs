@@ -209,8 +209,6 @@ impl Disk {
             // The checkpoint had begun before the previous segment was full.
             self.complete_checkpoint()?;
         }
-        // The turn would sync too, but a sync must not be repeated.
-        self.journal.sync()?;
         self.reserve.retry(|| self.journal.turn())?;
         self.is_turn_requested = false;
         if self.journal.segments.wants_checkpoint() { self.maybe_begin_checkpoint() } else { Ok(()) }
@@ -275,6 +273,21 @@ impl Disk {
 
     /// Makes everything that was written durable. An error is final: the store writes nothing after it.
     pub(crate) fn sync(&mut self) -> io::Result<()> {
+        self.write_withheld()?;
+        self.sync_journal()
+    }
+
+    /// Like [`Disk::sync`], but fails instead of waiting for free space. That error is not final.
+    pub(crate) fn try_sync(&mut self) -> io::Result<()> {
+        self.write_withheld()?;
+        self.journal.sync()
+    }
+
+    fn sync_journal(&mut self) -> io::Result<()> {
+        self.reserve.retry(|| self.journal.sync())
+    }
+
+    fn write_withheld(&mut self) -> io::Result<()> {
         if let Some((delay, records)) = &mut self.withheld {
             // A power cut at this moment loses the records that wait for their sync.
             files::pause(*delay);
@@ -282,7 +295,7 @@ impl Disk {
                 self.append(record)?;
             }
         }
-        self.journal.sync()
+        Ok(())
     }
 
     /// Makes everything that was written visible to readers.
@@ -360,7 +373,7 @@ impl Disk {
     /// Begins a checkpoint of all records, unless one is running.
     fn maybe_begin_checkpoint(&mut self) -> io::Result<()> {
         if !self.is_checkpoint_running {
-            self.journal.sync()?;
+            self.sync_journal()?;
             // sled must get every record BEFORE the sync.
             self.apply()?;
             self.sled.sync();
@@ -386,7 +399,7 @@ impl Disk {
         // Sync the journal BEFORE sled gets a pointer or a long record. After a power cut, a pointer still needs its
         // payload, and a long record that sled has applied in part must be replayed.
         if self.unapplied.has_long() || self.unapplied.has_pointers() {
-            self.journal.sync()?;
+            self.sync_journal()?;
         }
         if self.unapplied.records() == 0 {
             return Ok(());

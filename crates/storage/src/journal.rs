@@ -71,7 +71,9 @@ pub(crate) struct Journal {
     generation: u64,
     /// The number of the next record.
     next: u64,
-    is_unsynced: bool,
+    /// The offset and the number of the first record that is not synced, if there is one.
+    unsynced: Option<(u64, u64)>,
+    has_failed_sync: bool,
 }
 
 impl Journal {
@@ -96,7 +98,8 @@ impl Journal {
             writer: blocks::Writer::new(),
             generation: start << TURN_BITS,
             next: last + 1,
-            is_unsynced: false,
+            unsynced: None,
+            has_failed_sync: false,
         };
         // A segment may have grown when the previous process exited, perhaps because the disk was full.
         for (segment, length) in journal.segments.reusable().collect::<Vec<_>>() {
@@ -168,7 +171,7 @@ impl Journal {
         }
         let (number, (segment, file)) = (self.next, self.current.as_ref().expect("a turn has begun"));
         record.seal(self.generation, number, (*segment, self.writer.at()));
-        self.is_unsynced = true;
+        self.unsynced.get_or_insert((self.writer.at(), number));
         self.writer.append(file, record.pieces())?;
         self.next += 1;
         self.segments.written(number, self.writer.at());
@@ -178,12 +181,17 @@ impl Journal {
         Ok(number)
     }
 
-    /// Makes all records durable. An error is final: nothing may be written after it.
+    /// Makes all records durable. After a failed sync the kernel may drop the pages, and report success the next time. So
+    /// the next call reads the records back, verifies them, and writes them again.
     pub(crate) fn sync(&mut self) -> io::Result<()> {
-        if let (true, Some((_, file))) = (self.is_unsynced, &self.current) {
-            file.sync_data()?;
-            self.is_unsynced = false;
+        let (Some((at, first)), Some((_, file))) = (self.unsynced, &self.current) else { return Ok(()) };
+        if self.has_failed_sync {
+            let is_whole = |bytes: &[u8]| record::are_whole(bytes, self.generation, first..self.next);
+            blocks::rewrite(file, at..self.writer.at(), is_whole)?;
         }
+        self.has_failed_sync = true;
+        file.sync_data()?;
+        (self.unsynced, self.has_failed_sync) = (None, false);
         Ok(())
     }
 

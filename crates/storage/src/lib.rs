@@ -103,11 +103,10 @@
 //! cleanly.
 //!
 //! A full disk is not a fatal failure. sled gets records only while there is space for them, and otherwise the log
-//! waits for space (reserve.rs). A write that still finds none is repeated, and sled is opened again for that
+//! waits for space (reserve.rs). A write or sync that still finds none is repeated, and sled is opened again for that
 //! (disk/tree.rs). A snapshot that does not fit is abandoned.
 //!
-//! Every other failed write, and every failed sync of the journal, is final. Every queued and every later change fails
-//! with the error. After a failed fsync the kernel may have dropped the pages and report success the next time.
+//! Every other failed write or sync is final. Every queued and every later change fails with the error.
 //!
 //! The thread `files` reads entries, at a start and for followers that lag behind. It also writes, reads and removes
 //! snapshots. It syncs a snapshot after every MiB and truncates a removed one in steps, so that the log's syncs do not

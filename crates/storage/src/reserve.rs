@@ -298,8 +298,8 @@ impl Reserve {
         drop(Claim { reserve: self, left_bytes });
     }
 
-    /// Repeats `write` for as long as it lacks space or a file descriptor. It must write all of its bytes each time: a
-    /// sync alone would succeed although the kernel has dropped the pages of the failed one.
+    /// Repeats `write` for as long as it lacks space or a file descriptor. After a failed sync it must write its bytes
+    /// again, because the kernel may have dropped the pages.
     pub(crate) fn retry<T>(&self, mut write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         let is_shortage = |error: &io::Error| files::lacks_space(error) || files::lacks_descriptors(error);
         let mut result = write();

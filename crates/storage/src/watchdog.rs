@@ -95,7 +95,7 @@ impl DiskHealth {
         let exceeds = |began: &Mutex<Option<Instant>>, limit| began.lock().is_some_and(|at| now() - at >= limit);
         let JournalSync { stalls_at, stall_ended } = *self.sync.lock();
         let is_stalled = exceeds(&self.check_began, CHECK_STALLED_AFTER)
-            || stalls_at.is_some_and(|at| at <= now())
+            || !waits_for_space && stalls_at.is_some_and(|at| at <= now())
             || stall_ended.is_some_and(|at| now() - at < STALL_REMEMBERED)
             || !waits_for_space && exceeds(&self.round_began, ROUND_STALLED_AFTER);
         let damage = || self.sled_damage.lock().clone().map(DiskFault::Damaged);

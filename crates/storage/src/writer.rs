@@ -33,7 +33,7 @@ use crate::marks::{GROUPS_MAX, Marks};
 use crate::queue::{Queue, ROUND_CHANGES_MAX, Work};
 use crate::scan::ScannedGroup;
 use crate::watchdog::{DiskHealth, Watchdog};
-use crate::{relocation, snapshot};
+use crate::{files, relocation, snapshot};
 
 /// The longest delay for updating the `marks` file after a sync, and for writing a commit index that no other record
 /// has carried.
@@ -70,6 +70,12 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    fn record_sync(&self, began: Instant) {
+        if let Some(record) = self.on_sync.get() {
+            record(now() - began);
+        }
+    }
+
     /// Records that any entry of any group may be damaged. Each group then replaces its log by a snapshot.
     fn record_damaged_logs(&self, error: &io::Error) {
         let last = |(group, state): (&GroupId, &Result<GroupState, _>)| {
@@ -190,20 +196,18 @@ impl Writer {
     /// Does the work, and returns the function that acknowledges it.
     pub(crate) fn round(&mut self, work: Vec<Work>, thread: Thread) -> impl FnOnce() + use<> {
         assert!(work.is_empty() || !self.has_postponed_round());
-        let mut idle = work.is_empty() && !self.has_postponed_round();
+        let idle = work.is_empty() && !self.has_postponed_round();
         let mut round = self.postponed.take().unwrap_or_default();
-        let began = now();
         for work in work {
             self.take(work, &mut round);
-        }
-        if thread == Thread::Inline && self.failed.is_none() && (round.marks_first || !self.try_write_plan()) {
-            self.postponed = Some(std::mem::take(&mut round));
-            idle = true;
         }
         let result = match &self.failed {
             Some((kind, why)) => Err(io::Error::new(*kind, why.clone())),
             None if idle => Ok(()),
-            None => self.commit(&mut round, began),
+            None if thread == Thread::Log => self.commit(&mut round),
+            None => {
+                self.try_commit(&round).map(|is_done| self.postponed = (!is_done).then(|| std::mem::take(&mut round)))
+            }
         };
         if let Err(error) = &result {
             self.fail(error);
@@ -331,7 +335,7 @@ impl Writer {
     /// Removes all keys of a group. It searches by prefix, so that it also works for a damaged group.
     fn forget(&mut self, group: GroupId, round: &mut Round) -> io::Result<()> {
         // Apply all pending changes to sled first, so that the prefix scan finds their keys too.
-        self.commit(round, now())?;
+        self.commit(round)?;
         let keys = self.disk.keys_with_prefix(&keys::group_key(KeyKind::Entry, group))?;
         self.shared.groups.lock().remove(&group);
         self.shared.damage.forget(group);
@@ -346,21 +350,20 @@ impl Writer {
         round.marks_first |= self.marks.groups.remove(&group).is_some();
         round.needs_sync = true;
         round.purges.push((group, u64::MAX));
-        self.commit(round, now())?;
+        self.commit(round)?;
         snapshot::remove_all(&self.snapshots, group, &self.files)
     }
 
     /// Writes the planned record, and syncs it if a change in it needs that.
-    fn commit(&mut self, round: &mut Round, began: Instant) -> io::Result<()> {
+    fn commit(&mut self, round: &mut Round) -> io::Result<()> {
         if std::mem::take(&mut round.marks_first) {
             self.write_marks()?;
         }
+        let began = now();
         self.write_plan()?;
         if std::mem::take(&mut round.needs_sync) {
             self.sync()?;
-            if let Some(record) = self.shared.on_sync.get() {
-                record(now() - began);
-            }
+            self.shared.record_sync(began);
         }
         for (group, end) in round.purges.drain(..) {
             self.disk.release(None, group, end);
@@ -375,19 +378,30 @@ impl Writer {
         Ok(())
     }
 
+    /// Like [`Self::commit`], for a round of appends. Returns false instead of waiting for free space.
+    fn try_commit(&mut self, round: &Round) -> io::Result<bool> {
+        if round.marks_first {
+            return Ok(false);
+        }
+        let began = now();
+        if let Some(record) = self.take_record()
+            && let Some(unwritten) = self.disk.try_write(record)?
+        {
+            self.plan.put_back(unwritten);
+            return Ok(false);
+        }
+        if round.needs_sync {
+            match self.sync_with(Disk::try_sync) {
+                Err(error) if files::lacks_space(&error) => return Ok(false),
+                synced => synced.map(|()| self.shared.record_sync(began))?,
+            }
+        }
+        Ok(true)
+    }
+
     /// Writes the planned changes, together with the commit indexes that waited for a record.
     fn write_plan(&mut self) -> io::Result<()> {
         self.take_record().map_or(Ok(()), |record| self.disk.write(record))
-    }
-
-    /// Like [`Self::write_plan`], but returns false instead of waiting for free space.
-    fn try_write_plan(&mut self) -> bool {
-        match self.take_record().map_or(Ok(None), |record| self.disk.try_write(record)) {
-            Ok(None) => (),
-            Ok(Some(record)) => self.plan.put_back(record),
-            Err(error) => self.fail(&error),
-        }
-        self.plan.is_empty()
     }
 
     fn take_record(&mut self) -> Option<Record> {
@@ -412,8 +426,12 @@ impl Writer {
     }
 
     fn sync(&mut self) -> io::Result<()> {
+        self.sync_with(Disk::sync)
+    }
+
+    fn sync_with(&mut self, sync: fn(&mut Disk) -> io::Result<()>) -> io::Result<()> {
         self.shared.health.begin_sync(now(), std::mem::take(&mut self.unsynced_bytes));
-        let synced = self.disk.sync();
+        let synced = sync(&mut self.disk);
         self.shared.health.end_sync(now());
         synced?;
         self.sync_due = None;
@@ -569,8 +587,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Records the first failure. A failed sync is never retried: the kernel may have dropped the data and report success
-    /// next time.
+    /// Records the first failure.
     fn fail(&mut self, error: &io::Error) {
         if self.failed.is_none() {
             tracing::error!(%error, "the log failed: nothing more is written");

@@ -10,7 +10,7 @@ use rustix::fs::{FlockOperation, flock};
 use super::{UNAPPLIED_BYTES_MAX, summary};
 use crate::journal::{self, Journal};
 use crate::sled_thread::{self, Batch};
-use crate::{Error, Options, files, keys};
+use crate::{Error, Options, files, keys, reserve};
 
 /// The open sled database, which holds and has synced everything in the journal.
 pub(crate) struct Recovered {
@@ -158,12 +158,12 @@ pub(crate) fn open_copy(path: &Path) -> Result<sled::Db, Error> {
 
 fn open_or_repair(path: &Path, cache_bytes: u64) -> Result<sled::Db, Error> {
     await_lock(&path.join("db"))?;
-    summary::remove_unfinished(path)?;
     match open_sled(path, cache_bytes) {
         // The summary may be what is damaged, and its space may be what sled needs to write the next one.
         Err(Error::Damaged { .. } | Error::Full { .. }) if summary::remove_if_redundant(path, segment_bytes(path))? => {
             open_sled(path, cache_bytes)
         }
+        Err(Error::Full { .. }) if reserve::use_spare(path, summary::bytes(path)?) => open_sled(path, cache_bytes),
         opened => opened,
     }
 }
@@ -211,6 +211,7 @@ fn segment_bytes(path: &Path) -> usize {
 }
 
 fn open_sled(path: &Path, cache_bytes: u64) -> Result<sled::Db, Error> {
+    summary::remove_unfinished(path)?;
     summary::refuse_missing(path, segment_bytes(path))?;
     config(path, cache_bytes, segment_bytes(path)).open().map_err(|error| classify_error(path, error))
 }

@@ -33,7 +33,12 @@ pub(super) fn list(path: &Path) -> Result<Vec<PathBuf>, Error> {
     Ok(list_all(path)?.into_iter().filter(|file| !is_unfinished(file)).collect())
 }
 
-/// Removes the summaries that a crash has left half-written.
+/// The length of the complete summaries.
+pub(super) fn bytes(path: &Path) -> Result<u64, Error> {
+    Ok(list(path)?.iter().filter_map(|file| fs::metadata(file).ok()).map(|file| file.len()).sum())
+}
+
+/// Removes the summaries that a crash or a full disk has left half-written. sled would take them for damage.
 pub(super) fn remove_unfinished(path: &Path) -> Result<(), Error> {
     list_all(path)?.iter().filter(|file| is_unfinished(file)).try_for_each(|file| remove(file))
 }

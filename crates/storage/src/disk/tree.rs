@@ -3,6 +3,7 @@
 //! sled is unusable after its first failed write. But the journal has every record since the last checkpoint. So the log
 //! thread closes sled, waits for free space, and replays the journal as a start does.
 
+use std::fs::File;
 use std::io;
 use std::sync::{Arc, Weak};
 
@@ -68,12 +69,14 @@ impl Disk {
             return Err(error);
         }
         tracing::error!(%error, "a write to {} has failed; it is opened again", self.path.display());
-        self.journal.sync()?;
+        self.sync_journal()?;
         self.sled.stop();
-        self.tree.write().take();
         self.reserve.release_claims();
         let last = self.journal.last();
         let (db, file) = self.reserve.retry(|| {
+            // sled panics if its sync fails while it closes.
+            File::open(self.path.join("db"))?.sync_all()?;
+            self.tree.write().take();
             let (path, journal_dir) = (self.path.clone(), self.journal.dir().to_path_buf());
             let cache_bytes = self.cache_bytes;
             Ok(attempt::run(&self.path, move || recovery::reopen(&path, &journal_dir, cache_bytes, last))?)

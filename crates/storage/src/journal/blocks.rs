@@ -13,6 +13,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::Duration;
@@ -68,6 +69,20 @@ pub(super) fn open_patiently(options: &OpenOptions, path: &Path) -> io::Result<F
         }
     }
     options.open(path)
+}
+
+/// Reads a range of a file, and writes it again if `is_whole` accepts its bytes.
+pub(super) fn rewrite(file: &File, range: Range<u64>, is_whole: impl FnOnce(&[u8]) -> bool) -> io::Result<()> {
+    let offset = range.start - range.start % BLOCK_BYTES as u64;
+    let [start, end] = [range.start, range.end].map(|at| usize::try_from(at - offset).expect("it was in memory"));
+    let length = end.next_multiple_of(BLOCK_BYTES);
+    let mut buffer = Buffer::new(length);
+    let blocks = buffer.blocks(length);
+    file.read_exact_at(blocks, offset)?;
+    if !is_whole(&blocks[start..end]) {
+        return Err(io::Error::other("a failed sync has lost the newest records of the journal"));
+    }
+    file.write_all_at(blocks, offset)
 }
 
 /// Appends to a file in whole blocks. The buffer begins with the bytes already written to the last, incomplete block,
@@ -184,6 +199,18 @@ mod tests {
 
     use super::*;
     use crate::tests::TestDir;
+
+    #[test]
+    fn only_whole_bytes_are_written_again() {
+        let dir = TestDir::new();
+        fs::create_dir_all(dir.data()).unwrap();
+        let (path, bytes) = (dir.data().join("file"), Vec::from_iter((0..=250).cycle().take(3 * BLOCK_BYTES)));
+        fs::write(&path, &bytes).unwrap();
+        let file = open_to_write(&path).unwrap();
+        rewrite(&file, 5000..9000, |found| found == &bytes[5000..9000]).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), bytes);
+        assert!(!files::lacks_space(&rewrite(&file, 5000..9000, |_| false).unwrap_err()));
+    }
 
     #[test]
     fn appended_records_are_followed_by_zeros() {

@@ -187,6 +187,15 @@ pub(super) fn decode_head(head: &[u8; HEAD_BYTES]) -> (u64, u64, u64) {
     (u64::from_le_bytes(fields[0]), u64::from_le_bytes(fields[1]), u64::from_le_bytes(fields[2]))
 }
 
+/// Whether the bytes are the valid records of this generation with these numbers.
+pub(super) fn are_whole(bytes: &[u8], generation: u64, mut numbers: Range<u64>) -> bool {
+    let end = numbers.try_fold(0, |at, number| {
+        let record = record_at(bytes, at)?;
+        ((record.generation, record.number) == (generation, number)).then_some(record.end)
+    });
+    end == Some(bytes.len())
+}
+
 /// Decodes the record at offset `at` of a segment. `None` if its checksum is wrong.
 pub(super) fn record_at(bytes: &[u8], at: usize) -> Option<StoredRecord> {
     let head = bytes.get(at..)?.first_chunk::<HEAD_BYTES>()?;
