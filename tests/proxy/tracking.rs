@@ -69,9 +69,35 @@ fn every_mode_covers_all_shards() {
         // One message is for the write, and one for the expiry. A node that reads both changes at once sends only one.
         (0..2).for_each(|_| assert_eq!(receive(&mut broadcast), format!("[invalidate [{{c}}{tag}]]")));
 
-        assert!(Client::connect(port).run("CLIENT TRACKING ON NOLOOP").is_error("ERR NOLOOP is not available"));
         check(&mut writer, &["FLUSHALL => OK"]);
         KEYS.iter().for_each(|_| assert_eq!(receive(&mut broadcast), EVERYTHING));
+    }
+}
+
+#[test]
+fn noloop_omits_only_the_clients_own_writes() {
+    let (nodes, sidecar) = cluster_with_sidecar(&[]);
+    let mut writer = proxied(&nodes.list[1]);
+    for (port, options) in [(nodes.proxy_port(0), "NOLOOP"), (sidecar.port, "NOLOOP"), (sidecar.port, "NOLOOP BCAST")] {
+        set_all(&mut writer, "own", "0");
+        let (mut client, mut neighbour) = (tracker(port, options), tracker(port, ""));
+        for reader in [&mut client, &mut neighbour] {
+            check(
+                reader,
+                &["MGET {a}own {b}own {c}own => [0 0 0]", "MGET {a}end {b}end {c}end => [(nil) (nil) (nil)]"],
+            );
+        }
+        set_all(&mut client, "own", "1");
+        expect_each(&mut neighbour, "[invalidate [{}own]]");
+        check(&mut client, &["MSET {a}own 2 {b}own 2 {c}own 2 => OK"]);
+        check(&mut client, &[r#"EVAL "return redis.call('INCR', KEYS[1])" 1 {a}own => 3"#]);
+        check(&mut client, &["MGET {a}own {b}own {c}own => [3 2 2]"]);
+        // Each shard reports these keys after the earlier writes.
+        set_all(&mut writer, "end", "1");
+        expect_each(&mut client, "[invalidate [{}end]]");
+        set_all(&mut writer, "own", "4");
+        expect_each(&mut client, "[invalidate [{}own]]");
+        check(&mut writer, &["DEL {a}end {b}end {c}end => 3"]);
     }
 }
 

@@ -30,6 +30,10 @@ impl ClientHost for NodeClients {
         self.notifier.tracking.remember(client, keys);
     }
 
+    fn record_link(&self, number: u64, client: Option<u64>) {
+        self.notifier.tracking.writers.record_link(number, client);
+    }
+
     fn revoked(&self, client: u64, database: u8, spec: &Spec, arguments: Arguments<'_>) -> Option<Revoked> {
         self.acl_log.revoked(client, database, spec, arguments)
     }

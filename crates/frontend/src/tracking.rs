@@ -18,6 +18,7 @@
 
 mod prefixes;
 mod readers;
+mod writers;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -31,6 +32,7 @@ use crate::invalidations::StaleKeys;
 use crate::pubsub::SubscriberIndex;
 use prefixes::Prefixes;
 use readers::Readers;
+use writers::Writers;
 
 /// The node's state for client-side caching. All threads of the node share it.
 pub(crate) struct Tracking {
@@ -43,6 +45,7 @@ pub(crate) struct Tracking {
     readers: Mutex<Readers>,
     /// The prefixes of the clients of each source.
     prefixes: Mutex<[Prefixes; 2]>,
+    pub(crate) writers: Writers,
     /// Whether proxy clients need the changed keys of the masters.
     pub(crate) master_keys: Demand,
     /// How many masters run a release without change streams.
@@ -60,6 +63,7 @@ pub(crate) struct TrackingTotals {
 impl Tracking {
     pub(crate) fn new(clients: Arc<Clients>, subscriber_index: Arc<SubscriberIndex>) -> Self {
         Self {
+            writers: Writers::new(Arc::clone(&clients)),
             clients,
             subscriber_index,
             client_counts: Default::default(),
@@ -124,11 +128,18 @@ impl Tracking {
 
     /// Invalidates the keys that a proxy client is about to write, for the proxy clients that have read them. The change
     /// stream may report the write after its reply, and the client must not find the old value in its cache then.
-    pub(crate) fn invalidate_before_write<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
-        for key in keys {
-            let clients = self.readers.lock().take(ChangeSource::Masters, key);
-            clients.iter().for_each(|client| self.invalidate_key(*client, key, None, None));
-        }
+    pub(crate) fn invalidate_before_write<'a>(&self, writer: u64, keys: impl Iterator<Item = &'a [u8]>) {
+        keys.for_each(|key| self.invalidate_readers(ChangeSource::Masters, key, Some(writer), None));
+    }
+
+    /// Invalidates a key that the client `by` has changed, for the clients that have read it.
+    fn invalidate_readers(&self, source: ChangeSource, key: &[u8], by: Option<u64>, keeper: Option<&Gatekeeper>) {
+        // A proxy client may have read the key again before its own change is reported. With NOLOOP it gets no message,
+        // so it must stay in the table.
+        let is_noloop = |client: &u64| self.tracker(*client).is_some_and(|(_, mode)| mode.is_noloop);
+        let staying = by.filter(|by| source == ChangeSource::Masters && is_noloop(by));
+        let clients = self.readers.lock().take(source, key, staying);
+        clients.iter().for_each(|client| self.invalidate_key(*client, key, by, keeper));
     }
 
     /// Limits the table to a part of the memory that the node may use.
@@ -163,8 +174,7 @@ impl Tracking {
         for step in steps {
             match step {
                 KeyStep::Changed { key, by } => {
-                    let clients = self.readers.lock().take(source, key);
-                    clients.iter().for_each(|client| self.invalidate_key(*client, key, *by, Some(&keeper)));
+                    self.invalidate_readers(source, key, *by, Some(&keeper));
                     told.push((&key[..], *by));
                 }
                 KeyStep::Read { key, client } => self.remember(*client, std::iter::once(&key[..])),

@@ -214,6 +214,9 @@ impl Backend {
             open(run)
         });
         let (pipe, client) = opened?;
+        if run.knows_writers {
+            client.context().writer.get_or_init(|| key);
+        }
         let (backend_pipe, ending) = (Box::new(BackendPipe::new(pipe, Arc::clone(&client))), Arc::new(Notify::new()));
         let mark = BackendConnection::Busy { client, ending: Arc::clone(&ending) };
         let is_first = self.table.lock().insert(key, mark).is_none();

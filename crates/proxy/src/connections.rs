@@ -65,6 +65,7 @@ impl BackendLinks {
         let (drawn, threads) = (self.node.control.random.next_u64(), self.node.io_thread_count as u64);
         let link = BackendLink { node, number: (drawn - drawn % threads).wrapping_add(self.client % threads) };
         self.used.insert(shard, Some(link));
+        self.node.clients.record_link(link.number, Some(self.client));
         link
     }
 
@@ -76,6 +77,7 @@ impl BackendLinks {
     /// Ends the connection for a shard, if there is one.
     pub(crate) fn end(&mut self, shard: ShardId) {
         if let Some(BackendLink { node, number }) = self.used.get_mut(&shard).and_then(Option::take) {
+            self.node.clients.record_link(number, None);
             drop(control::send_to_backend(&self.node.control, node, Request::End { number }.encode(), END_WITHIN));
             if let Some(watch) = self.watch.as_mut().filter(|watch| watch.bound == Some(shard)) {
                 watch.is_lost = true;

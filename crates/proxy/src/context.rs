@@ -1,9 +1,11 @@
 //! The client context of a backend connection: the user, shard, database and protocol of its next commands. The proxy
 //! sends the context with each request.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use raft::NodeId;
 use resp::Protocol;
 use shard::{Precondition, RequestId};
 use topology::ShardId;
@@ -54,6 +56,8 @@ pub struct BackendContext {
     pub replies: Mutex<Option<shard::TransitClaim>>,
     /// Asks the proxy whether its blocked client is still connected.
     pub roll_call: RollCall,
+    /// The proxy's node and its number for the connection, if that node knows writers in a change stream.
+    pub(crate) writer: OnceLock<(NodeId, u64)>,
 }
 
 impl BackendContext {
@@ -65,7 +69,13 @@ impl BackendContext {
             seen_version: AtomicU64::new(0),
             replies: Mutex::default(),
             roll_call: RollCall::default(),
+            writer: OnceLock::new(),
         }
+    }
+
+    /// The number by which a change stream for this node may name the connection as a writer.
+    pub fn writer_number(&self, reader: NodeId) -> Option<u64> {
+        self.writer.get().filter(|(node, _)| *node == reader).map(|(_, number)| *number)
     }
 
     /// Returns the client context if the backend has set it since the last call.

@@ -321,7 +321,16 @@ impl Forwarder {
             commands.extend_from_slice(&plan.parts[at].raw);
         }
         let (number, address) = (self.links.link(shard, leader).number, self.client.address().to_owned());
-        let run = Run { number, client_context, must_exist, replies, wait_ms: 0, address, commands: commands.freeze() };
+        let run = Run {
+            number,
+            client_context,
+            must_exist,
+            knows_writers: true,
+            replies,
+            wait_ms: 0,
+            address,
+            commands: commands.freeze(),
+        };
         let [_, writes, has_unstored_effect] = effects;
         let (ending, allowance) = (self.ending.clone(), None);
         Some(ShardCall {

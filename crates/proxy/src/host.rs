@@ -13,6 +13,8 @@ use crate::context::BackendContext;
 pub trait ClientHost: Send + Sync {
     /// Records for CLIENT TRACKING that a client is about to read these keys.
     fn track_reads(&self, client: u64, keys: &mut dyn Iterator<Item = &[u8]>);
+    /// Records for CLIENT TRACKING whose backend connection has this number; `None` when it ends.
+    fn record_link(&self, number: u64, client: Option<u64>);
     /// Why a client may no longer run a command that has waited; `None` if it still may.
     fn revoked(&self, client: u64, database: u8, spec: &Spec, arguments: Arguments<'_>) -> Option<Revoked>;
     /// Kills a blocked client that has closed its socket. Returns whether it has, also if no read has found that yet.

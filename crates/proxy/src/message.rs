@@ -10,7 +10,8 @@
 //!                          [request id | u32 lifetime (ms)] | u32 commands before the last write | watched keys
 //!           u8 5 RECOVER   shard | request id | u32 wait (ms)
 //!           u8 6 RELEASE   shard | request id ...
-//! flags     1 RESP3, 2 CLIENT NO-TOUCH, 4 only if the connection exists already, 8 there is a request id
+//! flags     1 RESP3, 2 CLIENT NO-TOUCH, 4 only if the connection exists already, 8 there is a request id,
+//!           16 the sender knows writers in a change stream
 //! watched   u16 count, each: u8 database | u8 1 if present | u64 revision | u32 length, key
 //! answer    u8 state | content
 //! ```
@@ -37,6 +38,7 @@ const RESP3: u8 = 1;
 const NO_TOUCH: u8 = 2;
 const MUST_EXIST: u8 = 4;
 const HAS_ID: u8 = 8;
+const KNOWS_WRITERS: u8 = 16;
 
 /// A request to run a proxy client's commands on a backend connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +49,8 @@ pub struct Run {
     pub client_context: ClientContext,
     /// The client watches keys on this backend connection, so nothing may run if the connection is gone.
     pub(crate) must_exist: bool,
+    /// The sender can read a change stream that names the writers of keys. Earlier releases cannot.
+    pub(crate) knows_writers: bool,
     /// How many replies the commands get.
     pub(crate) replies: u32,
     /// The backend answers after this time even if there are no replies yet.
@@ -141,7 +145,7 @@ impl Progress {
 
 impl Run {
     pub(crate) fn encode(&self) -> Bytes {
-        let Self { number, client_context, must_exist, replies, wait_ms, address, commands } = self;
+        let Self { number, client_context, must_exist, knows_writers, replies, wait_ms, address, commands } = self;
         let request = &client_context.request;
         let mut out = BytesMut::with_capacity(96 + client_context.user.len() + address.len() + commands.len());
         out.put_u8(if request.wants_markers { RUN_WITH_MARKERS } else { RUN });
@@ -151,6 +155,7 @@ impl Run {
             (client_context.no_touch, NO_TOUCH),
             (*must_exist, MUST_EXIST),
             (request.id.is_some(), HAS_ID),
+            (*knows_writers, KNOWS_WRITERS),
         ];
         out.put_u8(flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum());
         out.put_u8(client_context.database);
@@ -190,7 +195,16 @@ impl Run {
         }
         let protocol = if has(RESP3) { Protocol::Resp3 } else { Protocol::Resp2 };
         let client_context = ClientContext { shard, user, database, protocol, no_touch: has(NO_TOUCH), request };
-        Some(Self { number, client_context, must_exist: has(MUST_EXIST), replies, wait_ms, address, commands: bytes })
+        Some(Self {
+            number,
+            client_context,
+            must_exist: has(MUST_EXIST),
+            knows_writers: has(KNOWS_WRITERS),
+            replies,
+            wait_ms,
+            address,
+            commands: bytes,
+        })
     }
 }
 
@@ -306,6 +320,7 @@ mod tests {
             number: u64::MAX,
             client_context,
             must_exist: true,
+            knows_writers: true,
             replies: 2,
             wait_ms: 5000,
             address: "[::1]:1".to_owned(),

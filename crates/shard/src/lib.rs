@@ -63,7 +63,7 @@ mod transaction;
 mod workspace;
 
 pub use blocked::{CheckBlocked, DEMOTED, HUNG_UP, Revoked, UNBLOCKED, UnblockReason, is_unblock_reply};
-pub use changes::packed::{Notification, unpack_keys};
+pub use changes::packed::{Notification, renumber_writers, unpack_keys};
 pub use changes::stream::{StreamBatch, StreamCursor, StreamKind};
 pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, KeyStep, Report, gate, missed_events};
 pub use check::digest::{KEY_BUCKETS, KeyDigest, OTHER_BUCKETS, PendingDigest, StateDigest, VERSION as DIGEST_VERSION};

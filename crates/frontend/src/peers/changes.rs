@@ -200,7 +200,9 @@ impl Reader {
         let (index, tracking) = (&self.notifier.subscriber_index, &self.notifier.tracking);
         match self.kind {
             StreamKind::Keys if has_gap => tracking.invalidate_all(ChangeSource::Masters),
-            StreamKind::Keys => drop(tracking.follow(ChangeSource::Masters, &unpack_keys(&changes))),
+            StreamKind::Keys => {
+                drop(tracking.follow(ChangeSource::Masters, &unpack_keys(&tracking.writers.received(&changes))))
+            }
             StreamKind::Events if has_gap => {
                 tracing::warn!(
                     "keyspace notifications of a shard are lost: disconnecting the proxy clients that subscribe to them"

@@ -67,7 +67,11 @@ impl Responder {
                 control.replicas().iter().for_each(renew);
             }
             Request::Read { kind, shard, start } => {
-                put_batch(&self.read(&control, kind, shard, start).await?, &mut answer)
+                let mut batch = self.read(&control, kind, shard, start).await?;
+                if kind == StreamKind::Keys {
+                    batch.changes = self.notifier.tracking.writers.to_send(&batch.changes, from);
+                }
+                put_batch(&batch, &mut answer);
             }
         }
         Some(answer)

@@ -137,7 +137,8 @@ impl Session {
             }
             _ if self.tracking.is_on() && (spec.is_write() || spec.may_write_by_script()) => {
                 let positions = spec.keys(arguments).into_iter().flatten();
-                tracking.invalidate_before_write(positions.filter_map(|position| arguments.get(position)));
+                tracking
+                    .invalidate_before_write(self.client.id, positions.filter_map(|position| arguments.get(position)));
                 true
             }
             _ => true,

@@ -29,8 +29,6 @@ const NO_CHOICE: &str =
     "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled";
 const NOT_OPTIN: &str = "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.";
 const NOT_OPTOUT: &str = "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.";
-const NO_NOLOOP: &str = "ERR NOLOOP is not available on the proxy port of a cluster or on a proxy-only node: leave it \
-    out, and the client also gets invalidations for its own writes";
 const OUTDATED_MASTER: &str =
     "ERR CLIENT TRACKING is not available on this port while a master runs an older release: upgrade all members first";
 const SYNTAX: &str = "ERR syntax error";
@@ -220,7 +218,7 @@ impl ClientTracking {
         }
         let choice = options.check(self.tracker.as_deref())?;
         if is_proxy_client {
-            options.mode.source = proxy_source(node, options.mode.is_noloop)?;
+            options.mode.source = proxy_source(node)?;
         }
         // A client keeps its source, because the source has the keys that the client has read.
         options.mode.source = self.tracker.as_ref().map_or(options.mode.source, |tracker| tracker.mode.source);
@@ -361,11 +359,10 @@ impl Session {
 }
 
 /// Chooses where the invalidations of a proxy client come from.
-fn proxy_source(node: &Service, is_noloop: bool) -> Result<ChangeSource, &'static str> {
-    // A member without a cluster has a replica of all keys. It accepts NOLOOP without effect, as earlier releases do.
+fn proxy_source(node: &Service) -> Result<ChangeSource, &'static str> {
+    // A member without a cluster has a replica of all keys.
     let has_all_keys = node.control.cluster().is_none() && node.control.upstream().is_none();
     match node.notifier.tracking.outdated_master_count.load(Ordering::Relaxed) {
-        _ if is_noloop && !has_all_keys => Err(NO_NOLOOP),
         0 => Ok(ChangeSource::Masters),
         _ if has_all_keys => Ok(ChangeSource::Replicas),
         _ => Err(OUTDATED_MASTER),

@@ -51,11 +51,12 @@ impl Readers {
         }
     }
 
-    /// Removes a key that has changed. Returns the clients that have read it.
-    pub(super) fn take(&mut self, source: ChangeSource, key: &[u8]) -> Vec<u64> {
+    /// Removes a key that has changed. Returns the clients that have read it. The client `staying` keeps its entry.
+    pub(super) fn take(&mut self, source: ChangeSource, key: &[u8], staying: Option<u64>) -> Vec<u64> {
         let table = &mut self.tables[source as usize];
         let clients = table.take(key);
-        clients.iter().filter(|client| self.reading.contains(client)).for_each(|client| table.add(key, *client));
+        let stays = |client: &&u64| self.reading.contains(client) || staying == Some(**client);
+        clients.iter().filter(stays).for_each(|client| table.add(key, *client));
         clients
     }
 
@@ -146,7 +147,7 @@ mod tests {
             readers.add(client, [key.as_bytes()].into_iter());
         }
         assert_eq!((readers.key_count(), readers.item_count()), (2, 3));
-        assert_eq!((readers.take(Replicas, b"a"), readers.take(Replicas, b"a")), (vec![1, 2], vec![]));
+        assert_eq!((readers.take(Replicas, b"a", None), readers.take(Replicas, b"a", None)), (vec![1, 2], vec![]));
         assert_eq!((readers.key_count(), readers.item_count()), (1, 1));
     }
 
@@ -156,10 +157,13 @@ mod tests {
         readers.add_proxy_client(2, false);
         readers.add_proxy_client(3, true);
         (1..=3).for_each(|client| readers.add(client, [&b"a"[..]].into_iter()));
-        assert_eq!(readers.take(Masters, b"a"), [2, 3]);
+        assert_eq!(readers.take(Masters, b"a", None), [2, 3]);
         readers.clear(Masters);
         readers.end_reads(3);
-        assert_eq!([Masters, Masters, Replicas].map(|source| readers.take(source, b"a")), [vec![3], vec![], vec![1]]);
+        assert_eq!(
+            [Masters, Masters, Replicas].map(|source| readers.take(source, b"a", None)),
+            [vec![3], vec![], vec![1]]
+        );
     }
 
     #[test]

@@ -112,7 +112,16 @@ impl<'a> StepSender<'a> {
         }
         let (number, address) = (self.links.link(shard, leader).number, self.address.to_owned());
         let client_context = ClientContext { shard, ..self.client_context.clone() };
-        let run = Run { number, client_context, must_exist: false, replies: 1, wait_ms: 0, address, commands };
+        let run = Run {
+            number,
+            client_context,
+            must_exist: false,
+            knows_writers: true,
+            replies: 1,
+            wait_ms: 0,
+            address,
+            commands,
+        };
         let (node, writes, has_unstored_effect) = (self.node, false, false);
         let (ending, allowance) = (None, None);
         Ok(ShardCall {

@@ -4,7 +4,11 @@
 //! event   u8 channels (1 by key, 2 by name) | u8 database | u32 length, name | u32 length, key
 //! key     u8 0 | u32 length, key                                                   (integers big-endian)
 //!         u8 1                               any key may have changed
+//!         u8 2 | u64 writer | u32 length, key
 //! ```
+//! In a replica's stream the writer is the id of a client. Between nodes it is the number of a backend connection, and
+//! is sent only to the node that has opened that connection and knows this form.
+//!
 //! Decoding stops at malformed bytes.
 
 use keyspace::{Event, EventClasses};
@@ -16,6 +20,7 @@ const BY_NAME: u8 = 2;
 
 const CHANGED: u8 = 0;
 const ALL_CHANGED: u8 = 1;
+const CHANGED_BY: u8 = 2;
 
 /// A keyspace event, with the channels on which it is published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,16 +63,16 @@ pub(crate) fn pack_events(events: &[Event], classes: EventClasses) -> Vec<u8> {
     packed
 }
 
-/// Encodes the changes among `steps`, without their clients.
+/// A key and its writer, if that is known. `None`: any key may have changed.
+type KeyChange<'a> = Option<(&'a [u8], Option<u64>)>;
+
+/// Encodes the changes among `steps`.
 pub(crate) fn pack_keys(steps: &[KeyStep]) -> Vec<u8> {
     let mut packed = Vec::new();
     for step in steps {
         match step {
-            KeyStep::Changed { key, .. } => {
-                packed.push(CHANGED);
-                put_text(key, &mut packed);
-            }
-            KeyStep::AllChanged => packed.push(ALL_CHANGED),
+            KeyStep::Changed { key, by } => put_change(Some((key, *by)), &mut packed),
+            KeyStep::AllChanged => put_change(None, &mut packed),
             KeyStep::Read { .. } => (),
         }
     }
@@ -75,12 +80,36 @@ pub(crate) fn pack_keys(steps: &[KeyStep]) -> Vec<u8> {
 }
 
 /// Decodes the changed keys of a change stream.
-pub fn unpack_keys(mut packed: &[u8]) -> Vec<KeyStep> {
-    let next = || match *packed.split_off_first()? {
-        CHANGED => Some(KeyStep::Changed { key: take_text(&mut packed)?.into(), by: None }),
-        _ => Some(KeyStep::AllChanged),
-    };
-    std::iter::from_fn(next).collect()
+pub fn unpack_keys(packed: &[u8]) -> Vec<KeyStep> {
+    let step = |(key, by): (&[u8], _)| KeyStep::Changed { key: key.into(), by };
+    key_changes(packed).map(|change| change.map_or(KeyStep::AllChanged, step)).collect()
+}
+
+/// Gives the writers of changed keys other numbers, or with `None` removes them.
+pub fn renumber_writers(packed: &[u8], mut renumber: impl FnMut(u64) -> Option<u64>) -> Vec<u8> {
+    let mut renumbered = Vec::with_capacity(packed.len());
+    for change in key_changes(packed) {
+        put_change(change.map(|(key, by)| (key, by.and_then(&mut renumber))), &mut renumbered);
+    }
+    renumbered
+}
+
+fn key_changes(mut packed: &[u8]) -> impl Iterator<Item = KeyChange<'_>> {
+    std::iter::from_fn(move || {
+        let by = match *packed.split_off_first()? {
+            CHANGED => None,
+            CHANGED_BY => Some(u64::from_be_bytes(*packed.split_off(..8)?.first_chunk()?)),
+            _ => return Some(None),
+        };
+        Some(Some((take_text(&mut packed)?, by)))
+    })
+}
+
+fn put_change(change: KeyChange<'_>, out: &mut Vec<u8>) {
+    let Some((key, by)) = change else { return out.push(ALL_CHANGED) };
+    out.push(if by.is_some() { CHANGED_BY } else { CHANGED });
+    out.extend(by.into_iter().flat_map(u64::to_be_bytes));
+    put_text(key, out);
 }
 
 fn put_text(text: &[u8], out: &mut Vec<u8>) {
