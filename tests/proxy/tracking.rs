@@ -101,6 +101,23 @@ fn noloop_omits_only_the_clients_own_writes() {
     }
 }
 
+#[test]
+fn the_undeclared_keys_of_a_script_are_tracked_without_a_cluster() {
+    let trio = trio();
+    let [master, entry, _] = roles(&trio);
+    let (mut client, mut writer) = (tracker(trio.nodes[entry].proxy_port(), ""), trio.nodes[master].client());
+    let read = |key: &str| format!(r#"EVAL "return redis.call('GET', '{key}')" 0"#);
+    check(&mut client, &[format!("{} => (nil)", read("alone"))]);
+    check(
+        &mut client,
+        &["MULTI => OK".to_owned(), format!("{} => QUEUED", read("queued")), "EXEC => [(nil)]".to_owned()],
+    );
+    for key in ["alone", "queued"] {
+        check(&mut writer, &[format!("SET {key} 1 => OK")]);
+        assert_eq!(receive(&mut client), format!("[invalidate [{key}]]"));
+    }
+}
+
 /// Reads `{b}` into the client's cache, and skips the invalidations of earlier faults.
 fn cache(client: &mut Client, value: &str) {
     send(client, &["GET {b}"]);

@@ -219,9 +219,7 @@ impl Session {
     fn runs_script_on_proxy(&self, spec: &Spec, raw: &[u8]) -> bool {
         let has_spanned = || self.proxy.links.as_ref().is_some_and(|links| links.spanning_scripts.contains(raw));
         matches!(spec.handler, Handler::Script(ScriptCommand::Run(_)))
-            && (self.tracking.tracks_reads() && self.node.control.serves_cluster()
-                || self.context.renames.differs_for_scripts()
-                || has_spanned())
+            && (self.tracking.tracks_reads() || self.context.renames.differs_for_scripts() || has_spanned())
     }
 
     /// The shards as the session knows them.

@@ -46,11 +46,12 @@ impl Session {
             exchange.reply.error(if has_memory { TOO_LARGE } else { NODE_OOM });
             return Some(Next::Command);
         }
-        let needs_coordinator = !matches!(shard_map, ShardMap::Single(_)) && self.needs_coordinator(&transaction)
-            || self.context.renames.differs_for_scripts() && transaction.runs_scripts();
+        let runs_script = transaction.proposed().any(|(spec, _)| matches!(spec.handler, Handler::Script(_)));
+        let needs_coordinator = !matches!(shard_map, ShardMap::Single(_)) && needs_coordinator(&transaction)
+            || self.context.renames.differs_for_scripts() && transaction.runs_scripts()
+            || self.tracking.tracks_reads_of(&transaction) && runs_script;
         let links = self.proxy.links.as_mut()?;
         let (slots, watch) = (slots_of(&transaction), links.watch.take());
-        let runs_script = transaction.proposed().any(|(spec, _)| matches!(spec.handler, Handler::Script(_)));
         let mut queued = QueuedTransaction { slots, watch, selects: false, runs_script, needs_coordinator };
         let to = match queued.destination(&shard_map, exchange.reply.protocol()) {
             Ok(to) => to,
@@ -105,19 +106,6 @@ impl Session {
         true
     }
 
-    /// Whether a transaction of a cluster runs across shards even if its keys are on one.
-    fn needs_coordinator(&self, transaction: &Transaction) -> bool {
-        let (mut ranges, tracks_reads) = (ArgumentRanges::default(), self.tracking.tracks_reads_of(transaction));
-        transaction.is_about_all_keys()
-            || transaction.proposed().any(|(spec, raw)| {
-                spec.database_use == DatabaseUse::Swap
-                    || spec.is_query()
-                    || spec.flags.contains(Flags::KEY_PATTERNS)
-                        && sorts_by_keys_elsewhere(spec, stored(raw, &mut ranges)).is_some()
-                    || tracks_reads && matches!(spec.handler, Handler::Script(_))
-            })
-    }
-
     /// Builds the commands from MULTI to EXEC. The backend's reply to EXEC has no element for a SELECT among them.
     fn transaction_part(&self, transaction: &Transaction, queued: &mut QueuedTransaction, to: Destination) -> Part {
         let (mut raw, mut replies) = (Vec::with_capacity(transaction.bytes() + 32), 2);
@@ -134,6 +122,18 @@ impl Session {
         resp::write_command(&mut raw, [&b"EXEC"[..]]);
         Part { raw, to, replies }
     }
+}
+
+/// Whether a transaction of a cluster runs across shards even if its keys are on one.
+fn needs_coordinator(transaction: &Transaction) -> bool {
+    let mut ranges = ArgumentRanges::default();
+    transaction.is_about_all_keys()
+        || transaction.proposed().any(|(spec, raw)| {
+            spec.database_use == DatabaseUse::Swap
+                || spec.is_query()
+                || spec.flags.contains(Flags::KEY_PATTERNS)
+                    && sorts_by_keys_elsewhere(spec, stored(raw, &mut ranges)).is_some()
+        })
 }
 
 /// Rewrites WAIT or WAITAOF to ask for no replicas. As in Redis, they do not wait inside a transaction.
