@@ -58,6 +58,9 @@ fn counts_cover_all_ports(ports: &[u16]) {
         "PUBSUB CHANNELS s* => [sport]".to_owned(),
         "PUBSUB SHARDCHANNELS => [news]".to_owned(),
         "PUBSUB SHARDNUMSUB news sport => [news 1 sport 0]".to_owned(),
+        format!(r#"EVAL_RO "return redis.call('PUBSUB', 'NUMSUB', 'news')" 1 {{a}} => [news {count}]"#),
+        r#"EVAL "redis.call('SET', KEYS[1], 1) return redis.call('PUBLISH', 'xy', 1)" 1 {b} => 1"#.to_owned(),
+        r#"EVAL "redis.call('DEL', unpack(KEYS)) return redis.call('PUBSUB', 'NUMPAT')" 2 {a} {b} => 2"#.to_owned(),
     ]);
     for (at, subscriber) in subscribers.iter_mut().enumerate() {
         ports.iter().for_each(|_| assert_eq!(receive(subscriber), "[message news hello]"));

@@ -199,11 +199,13 @@ fn check_blocked(clients: Arc<Clients>, acl_log: Arc<AclRefusals>) -> Arc<CheckB
 
 /// Installs the function that opens the proxy's backend connections. That function holds only weak senders to the I/O
 /// threads, because the threads exit when the last sender is dropped.
-fn connect_backend(service: &Arc<Service>, io: &Arc<[mpsc::Sender<Accepted>]>) {
+fn connect_backend(service: &Arc<Service>, responder: Arc<Responder>, io: &Arc<[mpsc::Sender<Accepted>]>) {
     let io: Vec<_> = io.iter().map(mpsc::Sender::downgrade).collect();
     let weak = Arc::downgrade(service);
     let open = Box::new(move |run: &Run| {
         let service = weak.upgrade()?;
+        // The scripts of a proxy client count the subscribers of all nodes.
+        responder.need_counts();
         let (limit, now_ms) = (service.config.current().maxclients as usize, service.clock.wall_ms());
         let client = service.clients.admit_backend(run.address.clone(), now_ms, limit, run.client_context.clone())?;
         let (ours, theirs) = tokio::io::duplex(PIPE_BYTES);
@@ -241,7 +243,8 @@ impl Frontend {
         system: System,
     ) -> io::Result<Self> {
         let System { cpu_times, create_file, read_file, connect, certificates, check_configuration } = system;
-        setup.responder.connect(&control);
+        let responder = Arc::clone(&setup.responder);
+        responder.connect(&control);
         let Setup { config, inboxes, notifier, clients, stats, acl_log, routing_table, memory, audit, backend, .. } =
             setup;
         if control.cluster().is_none() {
@@ -299,7 +302,7 @@ impl Frontend {
             Ok(sender)
         };
         let io: Arc<[_]> = (0..threads.io_threads()).map(start).collect::<io::Result<_>>()?;
-        connect_backend(&service, &io);
+        connect_backend(&service, responder, &io);
         Ok(Self { service, io })
     }
 

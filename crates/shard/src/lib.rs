@@ -98,7 +98,7 @@ pub use log_migrations::migrations_in;
 pub use log_time::newest_entry_time_ms;
 pub use log_users::logged_users;
 pub use pubsub::message::PubSubMessage;
-pub use pubsub::subscribers::NodeSubscribers;
+pub use pubsub::subscribers::{CountSubscribers, NodeSubscribers};
 pub use refusals::{
     BUSY, DIFFERS, MASTERDOWN, MISCONF, NO_SWAPDB, NODE_OOM, NOREPLICAS, OOM, READONLY, TOO_LARGE, UNCERTAIN,
     WriteRefusal, exec_abort,

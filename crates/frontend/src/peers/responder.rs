@@ -78,7 +78,7 @@ impl Responder {
     }
 
     /// Accepts the offers of other members from now on. Returns whether that is new.
-    fn need_counts(&self) -> bool {
+    pub(crate) fn need_counts(&self) -> bool {
         self.needs_counts.send_if_modified(|needs| !std::mem::replace(needs, true))
     }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use commands::Subscribed;
 use parking_lot::{Mutex, RwLock};
 use raft::NodeId;
+use shard::CountSubscribers;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -47,7 +48,27 @@ pub(crate) struct ClusterCounts {
     pub(crate) proxies: watch::Sender<BTreeMap<NodeId, (u64, Instant)>>,
 }
 
+impl CountSubscribers for ClusterCounts {
+    fn of_channel(&self, kind: Subscribed, channel: &[u8]) -> usize {
+        self.count(|table| table.count(kind, channel) as usize)
+    }
+
+    fn receivers(&self, channel: &[u8], is_sharded: bool) -> usize {
+        self.count(|table| table.receivers(channel, is_sharded))
+    }
+
+    fn pattern_count(&self) -> usize {
+        self.count(CountTable::pattern_count)
+    }
+}
+
 impl ClusterCounts {
+    /// Counts in the totals. They lack this node's own subscribers while a proxy-only node reaches no member.
+    fn count(&self, count: impl Fn(&CountTable) -> usize) -> usize {
+        let own = count(&self.own.lock());
+        count(&self.totals.read()).max(own)
+    }
+
     /// Counts a subscriber of this node that has come or left.
     pub(super) fn count_own(&self, kind: Subscribed, name: &Name, by: i64) {
         self.own.lock().add(kind, name, by);

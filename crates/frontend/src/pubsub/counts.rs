@@ -39,7 +39,7 @@ pub(crate) struct SubscriberIndex {
     /// The subscriber counts again, in the form that scripts use.
     pub(crate) for_scripts: Arc<NodeSubscribers>,
     /// The subscriber counts of all nodes, for proxy clients.
-    pub(crate) cluster_counts: ClusterCounts,
+    pub(crate) cluster_counts: Arc<ClusterCounts>,
     /// Whether proxy clients need the events of the masters.
     pub(crate) master_events: Demand,
     /// One queue for each I/O thread.
@@ -114,13 +114,14 @@ impl PatternCache {
 
 impl SubscriberIndex {
     pub(crate) fn new(io_threads: usize) -> Self {
+        let cluster_counts = Arc::<ClusterCounts>::default();
         Self {
             channels: std::array::from_fn(|_| Mutex::default()),
             sharded_channels: std::array::from_fn(|_| Mutex::default()),
             patterns: Mutex::default(),
             patterns_version: AtomicU64::new(0),
-            for_scripts: Arc::default(),
-            cluster_counts: ClusterCounts::default(),
+            for_scripts: Arc::new(NodeSubscribers::new(Arc::clone(&cluster_counts) as _)),
+            cluster_counts,
             master_events: Demand::default(),
             queues: (0..io_threads).map(|_| DeliveryQueue::default()).collect(),
         }

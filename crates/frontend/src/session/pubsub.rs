@@ -122,6 +122,8 @@ impl Session {
     pub(super) fn prepare_notifications(&self, spec: &Spec, arguments: Arguments<'_>) -> bool {
         use PubSubCommand::{Channels, PatternCount, Publish, Subscribe, SubscriberCounts};
         let (subscriber_index, tracking) = (&self.node.notifier.subscriber_index, &self.node.notifier.tracking);
+        let has_totals =
+            || self.node.control.upstream().is_none() || subscriber_index.cluster_counts.member_totals.request();
         match spec.handler {
             Handler::Session(SessionCommand::PubSub(Subscribe(to)))
                 if self.subscriptions.source() == ChangeSource::Masters =>
@@ -131,7 +133,8 @@ impl Session {
             }
             Handler::Session(SessionCommand::PubSub(
                 Publish { .. } | Channels(_) | SubscriberCounts(_) | PatternCount,
-            )) => self.node.control.upstream().is_none() || subscriber_index.cluster_counts.member_totals.request(),
+            )) => has_totals(),
+            Handler::Script(_) if !has_totals() => false,
             Handler::Session(SessionCommand::ClientTracking) => {
                 !arguments.get(2).is_some_and(|word| word.eq_ignore_ascii_case(b"on")) || tracking.master_keys.request()
             }

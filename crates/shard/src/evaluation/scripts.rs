@@ -326,18 +326,20 @@ impl ScriptHost<'_, '_> {
     fn run_node_command(&mut self, spec: &Spec, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
         self.has_read_time |= matches!(spec.handler, Handler::Node(NodeCommand::Time));
         self.evaluation.count(spec, command, reply, |evaluation, reply| {
-            let Evaluation { shard, time_us, dry_run, semantics, header, .. } = evaluation;
+            let Evaluation { shard, client, time_us, dry_run, semantics, header, .. } = evaluation;
             if let Some(DryRun { inputs, .. }) = dry_run {
                 let (time_us, counts) = match semantics {
                     Semantics::V1 => (header.now_ms.saturating_mul(1000), None),
-                    Semantics::V2 => (inputs.time_us, Some(&*inputs.subscribers)),
+                    Semantics::V2 => (inputs.time_us, Some(&*inputs.subscribers as _)),
                 };
                 self.rules.run_node_command(spec, command, time_us, counts, reply);
             } else if let Handler::Node(NodeCommand::Info) = spec.handler {
                 shard.stats.node.write_info(command, reply);
             } else {
                 let subscribers = shard.changes.observed.subscribers.get().cloned().unwrap_or_default();
-                subscribers.read(|counts| self.rules.run_node_command(spec, command, *time_us, Some(counts), reply));
+                subscribers.read(client.route.is_backend, |counts| {
+                    self.rules.run_node_command(spec, command, *time_us, Some(counts), reply)
+                });
             }
             Ok(())
         })

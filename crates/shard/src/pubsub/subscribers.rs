@@ -92,17 +92,29 @@ impl Topic {
 pub(crate) struct SubscriberCounts {
     counts: BTreeMap<Topic, u32>,
     /// The leader has more subscriptions than an update can hold, so the counts are not known.
-    pub(crate) is_overflowed: bool,
+    is_overflowed: bool,
 }
 
-impl SubscriberCounts {
+/// What PUBLISH and PUBSUB reply in a script.
+pub trait CountSubscribers: Send + Sync {
     /// How many subscribers a channel has: what PUBSUB NUMSUB and SHARDNUMSUB reply.
-    pub(crate) fn of_channel(&self, kind: Subscribed, channel: &[u8]) -> usize {
+    fn of_channel(&self, kind: Subscribed, channel: &[u8]) -> usize;
+    /// How many clients receive a message: what PUBLISH and SPUBLISH reply.
+    fn receivers(&self, channel: &[u8], is_sharded: bool) -> usize;
+    /// How many patterns have subscribers: what PUBSUB NUMPAT replies.
+    fn pattern_count(&self) -> usize;
+    /// Whether the counts are unknown, because there are too many.
+    fn is_overflowed(&self) -> bool {
+        false
+    }
+}
+
+impl CountSubscribers for SubscriberCounts {
+    fn of_channel(&self, kind: Subscribed, channel: &[u8]) -> usize {
         if self.counts.is_empty() { 0 } else { self.count(&Topic::new(kind, channel)) as usize }
     }
 
-    /// How many clients receive a message: what PUBLISH and SPUBLISH reply.
-    pub(crate) fn receivers(&self, channel: &[u8], is_sharded: bool) -> usize {
+    fn receivers(&self, channel: &[u8], is_sharded: bool) -> usize {
         if is_sharded {
             return self.of_channel(Subscribed::ShardedChannel, channel);
         }
@@ -110,8 +122,18 @@ impl SubscriberCounts {
         self.of_channel(Subscribed::Channel, channel) + matching.map(|(_, count)| count as usize).sum::<usize>()
     }
 
+    fn pattern_count(&self) -> usize {
+        self.patterns().count()
+    }
+
+    fn is_overflowed(&self) -> bool {
+        self.is_overflowed
+    }
+}
+
+impl SubscriberCounts {
     /// The patterns with their counts.
-    pub(crate) fn patterns(&self) -> impl Iterator<Item = (&[u8], u32)> {
+    fn patterns(&self) -> impl Iterator<Item = (&[u8], u32)> {
         // Patterns sort after all channels.
         self.counts.iter().rev().map_while(|(topic, count)| match topic {
             Topic::Pattern(pattern) => Some((&pattern[..], *count)),
@@ -155,7 +177,11 @@ impl SubscriberCounts {
 /// The Pub/Sub subscriber counts of this node, shared by all its I/O threads and shards. No other lock is taken under
 /// this one.
 #[derive(Default)]
-pub struct NodeSubscribers(Mutex<VersionedCounts>);
+pub struct NodeSubscribers {
+    own: Mutex<VersionedCounts>,
+    /// The subscribers of all nodes, which the scripts of proxy clients count.
+    everywhere: Option<Arc<dyn CountSubscribers>>,
+}
 
 #[derive(Default)]
 struct VersionedCounts {
@@ -169,27 +195,35 @@ struct VersionedCounts {
 }
 
 impl NodeSubscribers {
+    /// Starts without subscribers. `everywhere` counts those of all nodes.
+    pub fn new(everywhere: Arc<dyn CountSubscribers>) -> Self {
+        Self { own: Mutex::default(), everywhere: Some(everywhere) }
+    }
+
     /// Counts a new subscriber.
     pub fn add(&self, kind: Subscribed, name: &[u8]) {
         let topic = Topic::new(kind, name);
-        self.0.lock().change(topic, 1);
+        self.own.lock().change(topic, 1);
     }
 
     /// Counts a subscriber that has left.
     pub fn remove(&self, kind: Subscribed, name: &[u8]) {
         let topic = Topic::new(kind, name);
-        self.0.lock().change(topic, -1);
+        self.own.lock().change(topic, -1);
     }
 
-    /// Calls `read` with the current counts.
-    pub(crate) fn read<T>(&self, read: impl FnOnce(&SubscriberCounts) -> T) -> T {
-        read(&self.0.lock().counts)
+    /// Calls `read` with the current counts: those of all nodes for a proxy client, and otherwise this node's.
+    pub(crate) fn read<T>(&self, is_proxied: bool, read: impl FnOnce(&dyn CountSubscribers) -> T) -> T {
+        match &self.everywhere {
+            Some(everywhere) if is_proxied => read(&**everywhere),
+            _ => read(&self.own.lock().counts),
+        }
     }
 
     /// Encodes the update that brings a replicated copy of the counts from version `since` to the current state. Pass
     /// `None` if the copy's content is unknown. Returns the version of the copy after the update.
     pub(crate) fn encode_update(&self, since: Option<u64>, out: &mut Vec<u8>) -> Option<u64> {
-        let own = self.0.lock();
+        let own = self.own.lock();
         if own.counts_bytes > UPDATE_BYTES_MAX {
             out.push(TOO_MANY);
             return None;
@@ -237,9 +271,9 @@ mod tests {
         for (kind, name) in [(0, "news"), (0, "news"), (1, "n*"), (1, "x*"), (2, "news")] {
             node.add(KINDS[kind], name.as_bytes());
         }
-        node.read(|counts| {
+        node.read(false, |counts| {
             assert_eq!([b"news", b"nope", b"else"].map(|channel| counts.receivers(channel, false)), [3, 1, 0]);
-            assert_eq!((counts.receivers(b"news", true), counts.patterns().count()), (1, 2));
+            assert_eq!((counts.receivers(b"news", true), counts.pattern_count()), (1, 2));
         });
     }
 
@@ -263,7 +297,7 @@ mod tests {
             version = node.encode_update(version, &mut update);
             kinds_sent[usize::from(update[0])] += 1;
             SubscriberCounts::apply(&mut copy, &update).unwrap();
-            node.read(|counts| assert_eq!(counts, &*copy));
+            assert_eq!(node.own.lock().counts, *copy);
             assert_eq!(copy.counts.values().sum::<u32>() as usize, subscribed.len());
         }
         assert!(kinds_sent.iter().all(|count| *count > 5), "{kinds_sent:?}");

@@ -55,6 +55,8 @@ pub struct ReadCall<'a> {
     pub monotonic_ns: &'a dyn Fn() -> u64,
     /// The node's Pub/Sub subscriber counts.
     pub subscribers: &'a NodeSubscribers,
+    /// The call comes from a proxy client.
+    pub is_backend: bool,
     /// The node's names of commands.
     pub renames: &'a Renames,
     /// Runs INFO.
@@ -173,9 +175,9 @@ impl ReadHost<'_> {
         }
         let Handler::Read(_) = spec.handler else {
             let time_us = self.asked.wall_us.max(self.shown.scripts.inputs.time_us);
-            self.asked
-                .subscribers
-                .read(|counts| self.rules.run_node_command(spec, command, time_us, Some(counts), reply));
+            self.asked.subscribers.read(self.asked.is_backend, |counts| {
+                self.rules.run_node_command(spec, command, time_us, Some(counts), reply)
+            });
             return Ok(());
         };
         let (now_ms, wall_ms) = self.asked.times_ms;

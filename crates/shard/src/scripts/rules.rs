@@ -19,7 +19,7 @@ use super::{ScriptHash, Scripts};
 use crate::entry::ALL_DATABASES;
 use crate::fence::Fence;
 use crate::pubsub::message::PubSubMessage;
-use crate::pubsub::subscribers::SubscriberCounts;
+use crate::pubsub::subscribers::CountSubscribers;
 use crate::refusals::NO_SWAPDB;
 use crate::stats::{ScriptAudit, Stats};
 
@@ -417,13 +417,13 @@ impl ScriptRules {
         spec: &Spec,
         command: Arguments<'_>,
         time_us: u64,
-        subscribers: Option<&SubscriberCounts>,
+        subscribers: Option<&dyn CountSubscribers>,
         reply: &mut Reply,
     ) {
         use PubSubCommand::{PatternCount, Publish, SubscriberCounts as OfChannels};
         match spec.handler {
             Handler::Session(SessionCommand::PubSub(Publish { .. } | OfChannels(_) | PatternCount))
-                if subscribers.is_some_and(|counts| counts.is_overflowed) =>
+                if subscribers.is_some_and(CountSubscribers::is_overflowed) =>
             {
                 reply.error(TOO_MANY_SUBSCRIPTIONS);
             }
@@ -435,7 +435,7 @@ impl ScriptRules {
                 }
             }
             Handler::Session(SessionCommand::PubSub(PatternCount)) if let Some(counts) = subscribers => {
-                reply.count(counts.patterns().count());
+                reply.count(counts.pattern_count());
             }
             Handler::Cluster(ClusterCommand::KeySlot) if subscribers.is_some() => {
                 reply.count(Slot::of_key(command.get(2).unwrap_or_default()).index());
@@ -470,7 +470,7 @@ impl ScriptRules {
         &mut self,
         command: Arguments<'_>,
         is_sharded: bool,
-        subscribers: Option<&SubscriberCounts>,
+        subscribers: Option<&dyn CountSubscribers>,
         reply: &mut Reply,
     ) {
         let (channel, message) = (command.get(1).unwrap_or_default(), command.get(2).unwrap_or_default());

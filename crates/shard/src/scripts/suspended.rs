@@ -219,9 +219,10 @@ impl Host for ProxyHost<'_> {
             Some(spec) if let Handler::Node(NodeCommand::Info) = spec.handler => {
                 self.asked.stats.write_info(command, reply)
             }
-            Some(spec) => {
-                self.asked.subscribers.read(|counts| self.rules.run_node_command(spec, command, 0, Some(counts), reply))
-            }
+            Some(spec) => self
+                .asked
+                .subscribers
+                .read(true, |counts| self.rules.run_node_command(spec, command, 0, Some(counts), reply)),
         }
         Ok(())
     }

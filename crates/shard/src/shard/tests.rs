@@ -434,7 +434,7 @@ fn subscribers_are_sent_whole_unless_the_previous_entry_counts() {
     let receivers = |sealed: &Sealed| {
         let mut inputs = crate::scripts::ScriptInputs::default();
         inputs.apply(crate::entry::split_trailer(&sealed.payload).unwrap().1.unwrap()).unwrap();
-        inputs.subscribers.receivers(b"news", false)
+        crate::CountSubscribers::receivers(&*inputs.subscribers, b"news", false)
     };
     let seal_after_dry_run = || {
         add_scripts();

@@ -321,7 +321,7 @@ impl ApplyHost<'_, '_> {
             let inputs = &turn.data.scripts.inputs;
             let (time_us, subscribers) = match self.context.semantics {
                 Semantics::V1 => (self.context.now_ms.saturating_mul(1000), None),
-                Semantics::V2 => (inputs.time_us, Some(&*inputs.subscribers)),
+                Semantics::V2 => (inputs.time_us, Some(&*inputs.subscribers as _)),
             };
             self.rules.run_node_command(spec, command, time_us, subscribers, reply);
         });

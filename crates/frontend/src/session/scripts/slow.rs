@@ -45,6 +45,7 @@ pub(crate) struct SlowScript {
     fence: Fence,
     transactions: Option<TransactionTable>,
     is_proxied: bool,
+    is_backend: bool,
     scripts: Scripts,
     remember: bool,
     /// Whether the script's key misses are sent to subscribers.
@@ -84,6 +85,7 @@ impl SlowScript {
             fence: data.scope.fence.clone(),
             transactions: data.scope.transactions.cloned(),
             is_proxied: data.scope.is_proxied,
+            is_backend: read_call.is_backend,
             scripts: data.scripts.clone(),
             remember,
             wants_misses: false,
@@ -135,6 +137,7 @@ impl SlowScript {
             wall_us: self.wall_us,
             monotonic_ns: &|| node.clock.monotonic_ns(),
             subscribers: &node.notifier.subscriber_index.for_scripts,
+            is_backend: self.is_backend,
             renames: &node.config.current().renames,
             stats: &node.stats,
             memory_bytes_max,
