@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
 
+use crate::harness::nodes::FREE_PORT;
 use crate::harness::server::{CAIRN, Process, answers, command, free_port, info};
 use crate::harness::trio::Trio;
 use crate::harness::wire::{encode, local};
 use crate::harness::{Client, Directory, Value, outside_program, wait_for};
+use crate::operations::admin_cli::{Admin, port_of};
 
 fn append(client: &mut Client, count: usize) {
     for _ in 0..count {
@@ -92,4 +94,28 @@ fn fill_each_file(fault: &str) {
     process.end();
     let _process = start();
     assert_eq!(Client::connect(port).run("LLEN list"), Value::Integer(length));
+}
+
+#[test]
+fn a_master_that_cannot_save_the_new_vote_names_its_successor_and_forwards_to_it() {
+    let mut trio = Trio::start(&["--admin-port", FREE_PORT, "--proxy-port", FREE_PORT]);
+    let first = trio.leader();
+    let admin = Admin::of([&trio.nodes[first]]);
+    let proxy_port = port_of(&trio.nodes[first], "proxy-port");
+    let mut client = trio.nodes[first].client();
+    append(&mut client, 300);
+    let process = Pid::from_raw(trio.nodes[first].process().id().cast_signed());
+    let limit = |current| prlimit(process, Resource::Fsize, Rlimit { current, maximum: None }).expect("it is a child");
+    limit(Some(16 << 10));
+    client.send(&encode(&[b"SET", b"other", b"value"])).expect("it is connected");
+    let (second, _) = trio.write_somewhere(&trio.others(first), &[b"SET", b"key", b"1"]);
+
+    admin.await_status(5, "is full");
+    assert_eq!(trio.nodes[first].info("master_port"), trio.nodes[second].port.to_string());
+    let mut proxy = Client::connect(proxy_port);
+    assert_eq!(proxy.run("INCR key"), Value::Integer(2));
+    assert_eq!(proxy.run("GET key").text(), "2");
+
+    limit(None);
+    admin.await_well();
 }

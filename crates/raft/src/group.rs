@@ -436,7 +436,8 @@ impl Group {
     /// if it never did.
     pub fn silent_ms(&self) -> Option<u64> {
         let server = self.inner.raft.server_metrics().borrow_watched().clone();
-        let silent_for = if server.state.is_leader() {
+        let is_deposed = self.inner.server.contact.leader_after(&server.vote).is_some();
+        let silent_for = if server.state.is_leader() && !is_deposed {
             let me = self.inner.config.me.replica.0;
             if server.membership_config.voter_ids().eq([me]) {
                 return Some(0);

@@ -25,7 +25,7 @@ pub enum Role {
 pub struct Status {
     /// The role of this replica.
     pub role: Role,
-    /// This replica's current term.
+    /// This replica's current term. A follower may not have saved it yet.
     pub term: u64,
     /// The leader of that term, if known.
     pub leader: Option<Member>,

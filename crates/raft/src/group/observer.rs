@@ -15,7 +15,7 @@ use openraft::{AsyncRuntime, Instant, ServerState};
 use tokio::sync::watch;
 
 use crate::bindings::runtime::{LocalInstant, SeededRuntime};
-use crate::bindings::types::{Types, log_id};
+use crate::bindings::types::{RaftVote, Types, log_id};
 use crate::clock::Clock;
 use crate::config::GroupConfig;
 use crate::erased::{DynClock, DynLogStore};
@@ -148,7 +148,8 @@ impl Observer {
         // Clone the metrics, because the watch channel's read guards must not live across an await.
         let server = self.server.raft.server_metrics().borrow_watched().clone();
         let data = self.server.raft.data_metrics().borrow_watched().clone();
-        let status = self.status(&server, &data);
+        let unsaved_vote = self.server.contact.leader_after(&server.vote);
+        let status = self.status(&server, &data, unsaved_vote);
         if status.leads_alone() {
             self.server.led_alone_at.store(status.membership_index, Ordering::Relaxed);
         }
@@ -162,6 +163,10 @@ impl Observer {
         if changed {
             self.status.send_replace(status);
         }
+        // openraft takes nothing from its queue until the vote is saved, so a trigger could block this task.
+        if unsaved_vote.is_some() {
+            return changed;
+        }
         // Ignore the results of the two triggers below: they fail only when the group is stopping.
         if self.progress.should_snapshot() {
             let _ = self.server.raft.trigger().snapshot().await;
@@ -172,17 +177,25 @@ impl Observer {
         changed
     }
 
-    fn status(&mut self, server: &RaftServerMetrics<Types>, data: &RaftDataMetrics<Types>) -> Status {
+    /// `unsaved_vote` is that of a leader which openraft follows as soon as it has saved the vote.
+    fn status(
+        &mut self,
+        server: &RaftServerMetrics<Types>,
+        data: &RaftDataMetrics<Types>,
+        unsaved_vote: Option<RaftVote>,
+    ) -> Status {
+        let leader = unsaved_vote.map(|vote| vote.leader_id.voted_for).or(server.current_leader);
         let membership = server.membership_config.membership();
         let mut status = Status {
             role: match server.state {
+                ServerState::Leader | ServerState::Candidate if unsaved_vote.is_some() => Role::Follower,
                 ServerState::Leader => Role::Leader,
                 ServerState::Candidate => Role::Candidate,
                 ServerState::Follower => Role::Follower,
                 ServerState::Learner | ServerState::Shutdown => Role::Learner,
             },
-            term: server.vote.leader_id.term,
-            leader: server.current_leader.and_then(|leader| membership.get_node(&leader)).cloned(),
+            term: unsaved_vote.unwrap_or(server.vote).leader_id.term,
+            leader: leader.and_then(|leader| membership.get_node(&leader)).cloned(),
             next_voters: next_voters(membership),
             membership_index: server.membership_config.log_id().as_ref().map_or(0, |id| id.index),
             membership_term: server.membership_config.log_id().as_ref().map_or(0, |id| id.leader_id.term),

@@ -15,6 +15,7 @@ use tokio::time;
 
 use super::Group;
 use crate::bindings::runtime::{LocalInstant, SeededRuntime};
+use crate::bindings::types::RaftVote;
 
 /// For how many lengths of a lease a replica that declines the leadership leaves an election to the other voters.
 const YIELD_LEASES: u32 = 8;
@@ -25,6 +26,8 @@ const YIELD_LEASES: u32 = 8;
 pub(crate) struct LeaderContact {
     /// When the last append arrived, and its term.
     last: Mutex<Option<(time::Instant, u64)>>,
+    /// The vote of the newest leader that has sent an append.
+    newest_leader: Mutex<Option<RaftVote>>,
     /// Appends of a lower term renew no lease, because their leader has begun a leader transfer.
     lease_term_min: AtomicU64,
     /// Wakes the timers when a leader transfer begins.
@@ -35,6 +38,20 @@ impl LeaderContact {
     /// Records an append or a heartbeat of the current leader.
     pub(crate) fn record_append(&self, term: u64) {
         *self.last.lock() = Some((time::Instant::now(), term));
+    }
+
+    /// Records the vote in an append or a heartbeat, which only an elected leader sends.
+    pub(crate) fn record_leader(&self, vote: RaftVote) {
+        let mut newest = self.newest_leader.lock();
+        if newest.is_none_or(|newest| vote > newest) {
+            *newest = Some(vote);
+        }
+    }
+
+    /// The vote of a leader that is newer than `saved`. openraft stands still while it saves a vote, so on a disk that
+    /// is full or hangs it keeps reporting its former role and leader.
+    pub(crate) fn leader_after(&self, saved: &RaftVote) -> Option<RaftVote> {
+        self.newest_leader.lock().filter(|newest| newest > saved)
     }
 
     /// Records that the leader of `term` transfers its leadership. Its late appends do not renew its lease.

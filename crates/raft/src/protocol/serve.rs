@@ -47,6 +47,10 @@ use crate::transport::Class;
 
 type Answer = Pin<Box<dyn Future<Output = Bytes> + Send>>;
 
+/// How long a heartbeat may wait for a vote that the disk does not take. A peer link serves a limited number of
+/// requests at once, so unanswered heartbeats would block all other messages of their class in the end.
+const HEARTBEAT_WAIT_MAX: Duration = Duration::from_secs(10);
+
 /// Answers the peers of one group.
 pub(crate) struct Server {
     pub(crate) raft: Raft<Types, StateMachineAdapter>,
@@ -146,7 +150,13 @@ impl Server {
         };
         let appended = started(appended);
         match leader {
-            Some(vote) => Box::pin(self.clone().heartbeat(vote, committed, appended)),
+            Some(vote) => {
+                let answer = self.clone().heartbeat(vote, committed, appended);
+                Box::pin(async move {
+                    let answer = SeededRuntime::timeout(HEARTBEAT_WAIT_MAX, answer).await;
+                    answer.unwrap_or_else(|_| message::encode_status(Status::Retry))
+                })
+            }
             None => appended,
         }
     }
@@ -190,11 +200,12 @@ impl Server {
         Box::pin(ready(message::encode_commit_answer(committed.index)))
     }
 
-    /// Records the time of a message from a leader, unless that leader's term is over.
+    /// Records the time and the sender of a message from a leader, unless that leader's term is over.
     fn record_leader_contact(&self, vote: &RaftVote) {
         let term = self.raft.server_metrics().borrow_watched().vote.leader_id.term;
         if vote.leader_id.term >= term {
             self.contact.record_append(vote.leader_id.term);
+            self.contact.record_leader(*vote);
         }
     }
 
