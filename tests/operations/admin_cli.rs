@@ -145,6 +145,17 @@ fn a_repeated_failover_changes_nothing_and_set_works_without_a_node() {
 }
 
 #[test]
+fn a_node_at_maxclients_is_skipped_for_the_next_host() {
+    let [full, free] = [(); 2].map(|()| Server::start(&["--admin-port", &free_port().to_string()]));
+    let only_full = Admin::of([&full]);
+    let both = Admin::of([&full, &free]);
+    let mut client = full.client();
+    assert_eq!(client.run("CONFIG SET maxclients 1"), Value::ok());
+    only_full.says("status", 1, "max number of clients reached");
+    both.says("nodes", 0, &address(free.port));
+}
+
+#[test]
 fn no_node_is_restarted_with_a_bad_file() {
     let (port, directory) = (free_port(), Directory::new());
     let (file, text) = (directory.join(FILE), format!("admin-port {}\n", free_port()));

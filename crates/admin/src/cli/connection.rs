@@ -1,22 +1,27 @@
 //! The connection to a node. After the connection breaks, the next call connects to the first node that responds.
+//! A call that a node refuses because of `maxclients` goes to the next node.
 
+use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tonic::codegen::{BoxFuture, InterceptedService, Service};
+use tonic::body::Body;
+use tonic::codegen::{BoxFuture, InterceptedService, Service, StdError, http};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::transport::{Channel, Endpoint, Uri};
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 
 use super::CliResult;
 use super::arguments::Options;
@@ -28,18 +33,23 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The next host is tried if a node has accepted the connection, and stays silent for this long.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) type Client = AdminClient<InterceptedService<Channel, Login>>;
+pub(super) type Client = AdminClient<InterceptedService<Nodes, Login>>;
 
 /// Creates a client that connects lazily, at its first call.
 pub(super) fn client(options: &Options) -> CliResult<Client> {
     let tls = options.cacert.is_some().then(|| tls(options)).transpose()?;
     let endpoint = Endpoint::from_static("http://cairn").http2_keep_alive_interval(TIMEOUT).keep_alive_timeout(TIMEOUT);
-    let channel = endpoint.connect_with_connector_lazy(Dialer { hosts: options.host.clone(), tls });
+    let channel = |first| {
+        let mut hosts = options.host.clone();
+        hosts.rotate_left(first);
+        endpoint.connect_with_connector_lazy(Dialer { hosts, tls: tls.clone() })
+    };
+    let nodes = Nodes { channels: (0..options.host.len().max(1)).map(channel).collect(), current: Arc::default() };
     let header = (options.user.is_some() || options.password.is_some()).then(|| {
         let both = [&options.user, &options.password].map(|part| part.as_deref().unwrap_or_default()).join(":");
         format!("Basic {}", BASE64_STANDARD.encode(both)).parse().expect("base64 is ASCII")
     });
-    Ok(AdminClient::with_interceptor(channel, Login(header)))
+    Ok(AdminClient::with_interceptor(nodes, Login(header)))
 }
 
 fn tls(options: &Options) -> CliResult<TlsConnector> {
@@ -58,6 +68,48 @@ impl Interceptor for Login {
             request.metadata_mut().insert("authorization", header.clone());
         }
         Ok(request)
+    }
+}
+
+/// Sends each call to a node that has room for another client.
+#[derive(Clone)]
+pub(super) struct Nodes {
+    /// For each host: a channel that tries this host first. There is at least one.
+    channels: Arc<[Channel]>,
+    /// The index of the channel in use.
+    current: Arc<AtomicUsize>,
+}
+
+impl Service<http::Request<Body>> for Nodes {
+    type Response = http::Response<Body>;
+    type Error = StdError;
+    type Future = BoxFuture<Self::Response, StdError>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), StdError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let Self { channels, current } = self.clone();
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let body = body.collect().await?.to_bytes();
+            let mut untried_count = channels.len();
+            loop {
+                let index = current.load(Ordering::Relaxed);
+                let mut channel = channels[index].clone();
+                poll_fn(|context| channel.poll_ready(context)).await?;
+                let request = http::Request::from_parts(head.clone(), Body::new(Full::new(body.clone())));
+                let response = channel.call(request).await?;
+                untried_count -= 1;
+                // A node answers with this code only before it runs the call, so a change is safe to repeat.
+                let code = Status::from_header_map(response.headers()).map(|status| status.code());
+                if code != Some(Code::ResourceExhausted) || untried_count == 0 {
+                    return Ok(response);
+                }
+                current.store((index + 1) % channels.len(), Ordering::Relaxed);
+            }
+        })
     }
 }
 
