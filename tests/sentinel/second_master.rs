@@ -141,3 +141,29 @@ fn a_server_that_starts_empty_holds_writes_while_its_replicas_may_still_find_it(
     assert_eq!(server.client().run("SET key 1"), Value::ok());
     assert!(started.elapsed().as_secs() >= 1);
 }
+
+#[test]
+fn a_server_that_starts_empty_holds_writes_longer_once_another_looks_for_it() {
+    let started = std::time::Instant::now();
+    let server = Server::start(&["--masterauth", "shared"]);
+    await_reply(server.port, "SHARDJOIN LISTEN", "OK");
+    assert_eq!(server.client().run("SET key 1"), Value::ok());
+    assert!(started.elapsed().as_secs() >= 3);
+}
+
+#[test]
+fn a_member_that_returns_empty_at_once_acknowledges_no_write() {
+    for was_master in [false, true] {
+        let mut trio = Trio::start(&["--cluster-secret", "shared"]);
+        wait_for("three voters", || trio.all_vote().then_some(()));
+        let master = trio.leader();
+        assert_eq!(await_increment(trio.nodes[master].port), 1);
+        trio.level();
+        let lost = if was_master { master } else { trio.others(master)[0] };
+        trio.nodes[lost].kill();
+        let arguments = ["--cluster-secret", "shared"].map(str::to_owned).into();
+        let empty = Server::launch(CAIRN, trio.nodes[lost].port, Directory::new(), arguments);
+        let reply = wait_for("its start", || ask(empty.port, "INCR key").filter(|reply| !reply.is_error("LOADING")));
+        assert!(reply.is_error("MASTERDOWN"), "was the master: {was_master}, {reply:?}");
+    }
+}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use platform::tasks::{self, LocalFuture};
 use platform::{DynLogStore, DynTransport};
-use raft::Status;
+use raft::{Clock as _, Status};
 use tokio::sync::watch;
 
 use crate::control_plane::ControlPlane;
@@ -109,6 +109,9 @@ async fn run_replica(
     loop {
         let now = status.borrow_and_update().clone();
         transport.addresses().follow_members(&now);
+        if now.ready {
+            shard.first_led_ns.get_or_init(|| node.clock.monotonic_ns());
+        }
         observe_status(node, &home, &now, true);
         shard.set_leader(now.leader.as_ref().map(|leader| leader.node));
         sole_voter::follow(node, &now)?;

@@ -7,6 +7,7 @@
 //! replica may be long forgotten.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft::{Clock as _, Group, GroupId, Member, PeerAddress};
@@ -23,17 +24,29 @@ use crate::sole_voter;
 const NEW_FOR_NS: u64 = 30_000_000_000;
 /// How long the other servers take to reach one that has returned empty.
 const FOUND_WITHIN_NS: u64 = 1_000_000_000;
+/// How long they take if one of them has asked for the peer port, and so expects a member at this address.
+const NOTIFIED_WITHIN_NS: u64 = 3_000_000_000;
 /// How often a recovered server looks for other survivors.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
 /// Whether this server has just started empty, and may be a master whose replicas have not reached it yet. Replicas
 /// on other machines need a secret or TLS, so a server with neither serves at once.
 pub fn may_have_lost_directory(node: &ControlPlane) -> bool {
-    let is_recent = |at_ns: &u64| node.clock.monotonic_ns().saturating_sub(*at_ns) < FOUND_WITHIN_NS;
-    node.single_shard().and_then(|shard| shard.bootstrapped_ns.get()).is_some_and(is_recent) && {
+    let Some(shard) = node.single_shard() else { return false };
+    // The others can supersede this server only once it leads, and a slow disk delays that.
+    let Some(since_ns) = shard.bootstrapped_ns.get().map(|at_ns| shard.first_led_ns.get().unwrap_or(at_ns)) else {
+        return false;
+    };
+    let held_ns = if shard.is_sought.load(Ordering::Relaxed) { NOTIFIED_WITHIN_NS } else { FOUND_WITHIN_NS };
+    node.clock.monotonic_ns().saturating_sub(*since_ns) < held_ns && shard.conflicts.superseding().is_none() && {
         let settings = node.config.current();
         !settings.peer_secret().is_empty() || settings.encrypts_peers()
     }
+}
+
+/// Records that another server looks for a member at this address.
+pub fn record_sought(node: &ControlPlane) {
+    node.single_shard().iter().for_each(|shard| shard.is_sought.store(true, Ordering::Relaxed));
 }
 
 /// The server with other data, if this server has just heard of one.

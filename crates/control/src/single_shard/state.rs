@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -26,6 +27,10 @@ pub(crate) struct SingleShard {
     pub(crate) conflicts: Conflicts,
     /// When this process has bootstrapped a group of its own, by the monotonic clock.
     pub(super) bootstrapped_ns: OnceLock<u64>,
+    /// When this process has first led its group, by the monotonic clock.
+    pub(crate) first_led_ns: OnceLock<u64>,
+    /// Whether another server has looked for a member at this address.
+    pub(super) is_sought: AtomicBool,
     pub(super) open_port: OpenPort,
     /// The peering state that the node was started with. It is held here until it is saved in the node's manifest.
     first_peering: Mutex<Option<Peering>>,
@@ -45,6 +50,8 @@ impl SingleShard {
             voter_set: Mutex::default(),
             conflicts: Conflicts::default(),
             bootstrapped_ns: OnceLock::new(),
+            first_led_ns: OnceLock::new(),
+            is_sought: AtomicBool::new(false),
             open_port,
             first_peering: Mutex::new(first_peering),
             leader: Mutex::default(),

@@ -52,6 +52,7 @@ impl Service {
             return reply.error("ERR it follows another server itself: follow that one");
         }
         if only_listens {
+            control::record_sought(&self.control);
             return match control::listen_to_peers(&self.control, &local) {
                 Ok(()) => reply.ok(),
                 Err(why) => reply.error(error_line(why)),

@@ -2,79 +2,96 @@
 //! `control`). A server that has lost its directory has no open peer port, so it first gets SHARDJOIN LISTEN on its
 //! client port.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
-use raft::{Group, Member};
+use platform::tasks::{self, LocalFuture};
+use raft::{Member, ReplicaId};
 use tokio::time::{sleep, timeout};
 
 use crate::replication::source_link::{Login, SourceLink};
 use crate::service::Service;
 
-/// How often a master looks for silent members.
-const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// The pause between two attempts while nothing listens at a member's address. Until the next one, clients can write to
-/// a server that starts there.
-const RETRY_AFTER: Duration = Duration::from_millis(200);
-/// After this time without a message, a replica looks at the address of its master.
-const LEADER_SILENT_MS: u64 = 300;
+/// After this time without a message, a server looks at a member's address. Heartbeats come at least every 200 ms.
+const SILENT_MS: u64 = 300;
+/// How often a server looks for silent members, and the pause between two attempts to reach one. An empty server holds
+/// its commands for one second, which must exceed [`SILENT_MS`] and this time together.
+const CHECK_EVERY: Duration = Duration::from_millis(200);
+/// The pause after a server has refused the login or SHARDJOIN, because it logs each refusal.
+const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(1);
+/// How long the link to a peer port that has just opened may still back off.
+const LINKED_WITHIN: Duration = Duration::from_millis(600);
 /// How long a server may take to open its peer port and to answer there.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// Runs for as long as the node does.
+/// Runs for as long as the node does. Each member has its own attempts, so that one which hangs delays no other.
 pub(crate) async fn watch(node: &Service) {
+    let mut attempts: Vec<LocalFuture<'_, ReplicaId>> = Vec::new();
+    let mut sought = BTreeSet::new();
     while node.control.cluster().is_none() {
-        let mut status = node.control.home().watch_status();
-        let led = node.control.home().leads();
-        let mut pause = if led { CHECK_EVERY } else { RETRY_AFTER };
-        for member in silent_servers(node) {
-            match timeout(ANSWER_WITHIN, notify(node, &member)).await {
-                Ok(false) => pause = RETRY_AFTER,
-                _ if !led => pause = CHECK_EVERY,
-                _ => (),
-            }
+        for member in silent_servers(node).into_iter().filter(|member| sought.insert(member.replica)) {
+            attempts.push(Box::pin(async move {
+                let pause = timeout(ANSWER_WITHIN, notify(node, &member)).await;
+                sleep(pause.unwrap_or_default()).await;
+                member.replica
+            }));
         }
-        drop(timeout(pause, status.wait_for(|status| !led && status.leads() && status.ready)).await);
-        sleep(RETRY_AFTER / 10).await;
+        if let Ok(replica) = timeout(CHECK_EVERY, tasks::next(&mut attempts)).await {
+            sought.remove(&replica);
+        }
     }
 }
 
-/// The servers that do not answer. A replica expects only its master to answer.
+/// The servers that may have stopped. A replica leaves them to its master, for as long as it hears one.
 fn silent_servers(node: &Service) -> Vec<Member> {
     let home = node.control.home();
-    let is_silent_leader = |group: &&Group| group.silent_ms().is_none_or(|ms| ms >= LEADER_SILENT_MS);
-    let Some(group) = home.group().filter(|group| home.leads() || is_silent_leader(group)) else { return Vec::new() };
-    if !node.control.has_peers() || group.me().is_vote_only {
+    let Some(group) = home.group().filter(|group| node.control.has_peers() && !group.me().is_vote_only) else {
         return Vec::new();
-    }
+    };
     let status = home.status();
-    let is_silent = |member: &Member| match &status.leader {
+    let heard_ms = group.heard_ms_ago();
+    let is_long = |silent_ms: Option<u64>| silent_ms.is_none_or(|ms| ms >= SILENT_MS);
+    // The vote of a Sentinel may lead, but it looks for nobody.
+    let master = status.leader.as_ref().filter(|leader| !leader.is_vote_only);
+    let is_silent = |member: &Member| match master {
         _ if member.replica == group.me().replica => false,
-        _ if status.leads() => !home.hears(member.replica),
-        Some(leader) => leader.replica == member.replica,
+        _ if status.leads() => is_long(heard_ms.get(&member.replica).copied()),
+        Some(master) => master.replica == member.replica && is_long(group.silent_ms()),
         None => status.voters.contains_key(&member.replica),
     };
     let members = status.voters.values().chain(status.learners.values());
     members.filter(|member| !member.is_vote_only && is_silent(member)).cloned().collect()
 }
 
-/// Returns false if the attempt is worth repeating at once.
-async fn notify(node: &Service, member: &Member) -> bool {
+/// Returns the pause before the next attempt.
+async fn notify(node: &Service, member: &Member) -> Duration {
     if control::notify_second_master(&node.control, member).await {
-        return true;
+        return CHECK_EVERY;
     }
-    let mut link = match log_in(node, member).await {
-        Ok(link) => link,
-        Err(why) => return why.kind() != io::ErrorKind::ConnectionRefused,
+    match open_peer_port(node, member).await {
+        Ok(()) => (),
+        Err(why) if is_refusal(&why) => return PAUSE_AFTER_REFUSAL,
+        Err(_) => return CHECK_EVERY,
+    }
+    let notified = async {
+        while !control::notify_second_master(&node.control, member).await {
+            sleep(CHECK_EVERY / 10).await;
+        }
     };
-    if let Err(why) = link.call(&[b"SHARDJOIN", b"LISTEN"]).await {
-        return !matches!(why, resp_client::Error::Refused(line) if line.starts_with("LOADING"));
-    }
-    // The link to that port may still back off.
-    while !control::notify_second_master(&node.control, member).await {
-        sleep(RETRY_AFTER / 10).await;
-    }
-    true
+    drop(timeout(LINKED_WITHIN, notified).await);
+    CHECK_EVERY
+}
+
+async fn open_peer_port(node: &Service, member: &Member) -> io::Result<()> {
+    log_in(node, member).await?.call(&[b"SHARDJOIN", b"LISTEN"]).await?;
+    Ok(())
+}
+
+/// Whether a server runs and would give the same error again. Any other failure may come from a restart.
+fn is_refusal(why: &io::Error) -> bool {
+    let error = why.get_ref().and_then(|inner| inner.downcast_ref::<resp_client::Error>());
+    matches!(error, Some(resp_client::Error::Refused(line)) if !line.starts_with("LOADING"))
 }
 
 /// Tries `masterauth`, and then this server's own `requirepass`. The first may be only the secret of peers, or may have
