@@ -88,12 +88,10 @@ impl Authorities {
     }
 
     /// For each certificate in the order of [`Self::add`]: why some or all certificates that it has signed are refused.
-    /// One that says `CA:FALSE` has no fault, because it is listed only for itself.
     pub fn faults(&self, now: UnixTime) -> impl Iterator<Item = Option<AuthorityFault>> {
         self.listed.iter().map(move |listed| {
-            let is_pinned = Fields::parse_leniently(&listed.der)?.is_authority() == Some(false);
             let fault = |purpose| self.check_listed(listed, 0, 0, Use::new(&Names::default(), purpose, now)).err();
-            fault(Purpose::Server).or_else(|| fault(Purpose::Client)).filter(|_| !is_pinned)
+            fault(Purpose::Server).or_else(|| fault(Purpose::Client))
         })
     }
 

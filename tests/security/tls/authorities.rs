@@ -69,6 +69,9 @@ fn the_check_of_a_configuration_names_a_ca_that_would_cut_peers_off() {
     assert_eq!(check("ca.crt", "yes"), (true, String::new()));
     let (passes, said) = check("apps.crt", "no");
     assert!(passes && said.contains("apps.crt, line 1") && said.contains("lacks serverAuth"), "{said}");
+    let (passes, said) = check("client.crt", "no");
+    assert!(passes && said.contains("client.crt, line 1") && said.contains("lacks CA:TRUE"), "{said}");
+    assert!(!check("server.crt", "no").1.contains("may be refused"));
     let (passes, said) = check("apps.crt", "yes");
     assert!(!passes && said.contains("other nodes will refuse") && said.contains("lacks serverAuth"), "{said}");
 }

@@ -125,7 +125,10 @@ impl TlsMaterial {
         let own_fault = of_peers.authority_fault(identity, now);
         let warnings = listed.iter().zip(roots.faults(now)).filter_map(|((directive, found), fault)| {
             let (place, name) = (&found.place, found.certificate.name());
-            Some(format!("{directive} {place}: a certificate from {name} may be refused, because {}", fault?))
+            // A self-signed certificate of this node is listed only for itself.
+            let is_own = for_servers.iter().chain([identity]).any(|own| own.certificate == found.certificate);
+            let fault = fault.filter(|fault| !(is_own && matches!(fault, AuthorityFault::EndEntityUsedAsCa)))?;
+            Some(format!("{directive} {place}: a certificate from {name} may be refused, because {fault}"))
         });
         let trusts_itself = of_peers.accepts(identity, now.as_secs());
         let warnings = warnings.chain(file_warnings(settings, trusts_itself)).collect();
