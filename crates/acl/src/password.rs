@@ -48,6 +48,11 @@ pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
     bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }
 
+/// The SHA-256 of a text in hexadecimal digits, to recognize a text that has passwords without storing it.
+pub fn fingerprint(text: &[u8]) -> String {
+    PasswordHash::of(text).digits()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

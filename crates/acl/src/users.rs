@@ -187,6 +187,23 @@ impl Users {
         names.into_iter().filter(|name| self.find(name) != other.find(name)).cloned().collect()
     }
 
+    /// Whether a user differs from the one in `before`, regardless of the value of `requirepass`.
+    pub fn has_changed(&self, name: &[u8], before: &Self) -> bool {
+        match name {
+            DEFAULT if self.uses_requirepass != before.uses_requirepass => true,
+            DEFAULT if self.uses_requirepass => {
+                self.default_user().without_password() != before.default_user().without_password()
+            }
+            _ => self.find(name) != before.find(name),
+        }
+    }
+
+    /// The sorted names for which [`Self::has_changed`] is true.
+    pub fn changed_names(&self, before: &Self) -> Vec<Vec<u8>> {
+        let names: BTreeSet<_> = self.all.keys().chain(before.all.keys()).collect();
+        names.into_iter().filter(|name| self.has_changed(name, before)).cloned().collect()
+    }
+
     /// Returns this list with the named users as they are in `other`. Those that `other` lacks are removed.
     #[must_use]
     pub fn with_users_of(&self, other: &Self, names: &[Vec<u8>]) -> Self {

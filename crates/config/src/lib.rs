@@ -72,6 +72,7 @@ pub use settings::{
 };
 pub use shared_values::SharedValue;
 pub use table::PARAMS;
+pub use users::LineFingerprints;
 pub use warnings::{UNSUPPORTED, Unsupported, Warning};
 
 pub use shard::{EvictionPolicy, Fsync, ShardSettings};
@@ -251,9 +252,9 @@ impl Config {
         rewrite::rewrite_file(file, &settings).map_err(|error| ConfigError::NotRewritten(error.to_string()))?;
         self.record_rewritten_settings(&settings);
         self.override_shared_values(&settings);
-        self.record_file_requirepass(&settings.requirepass);
+        self.record_written_requirepass(&settings);
         if settings.aclfile.is_empty() {
-            self.record_file_users(&Users::new(settings.users.defined().map(|user| acl::User::clone(user))));
+            self.record_written_users(LineFingerprints::of_users(settings.users.defined()));
         }
         Ok(())
     }

@@ -491,7 +491,7 @@ impl<'a> Loader<'a> {
     fn define_users(&mut self) -> Result<(), LoadError> {
         let (settings, lines) = (&mut self.settings, std::mem::take(&mut self.user_lines));
         let fail = |(origin, line): (Origin, String), reason: String| LoadError { origin, line, reason };
-        let users = if settings.aclfile.is_empty() {
+        let (users, fingerprints) = if settings.aclfile.is_empty() {
             lines.define(settings.acl_pubsub_default).map_err(|(location, reason)| fail(location, reason))?
         } else if let Some(location) = lines.first() {
             return Err(fail(location, users::BOTH.to_owned()));
@@ -503,6 +503,7 @@ impl<'a> Loader<'a> {
             users::read_file(settings, self.files).map_err(|reason| fail(location, reason))?
         };
         settings.users = users.reconcile_requirepass(&settings.requirepass);
+        settings.user_lines = fingerprints;
         Ok(())
     }
 

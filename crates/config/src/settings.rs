@@ -138,6 +138,8 @@ pub struct Settings {
     pub requirepass: Vec<u8>,
     /// The users from `user` lines or from the `aclfile`. They apply until an ACL command changes the users.
     pub users: Users,
+    /// Identifies the lines that define these users.
+    pub user_lines: crate::LineFingerprints,
     /// The file with users; empty: none. Use [`Settings::users_file`] to read it.
     pub aclfile: String,
     /// Which channels a new user may use.

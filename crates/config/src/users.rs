@@ -3,11 +3,12 @@
 //! At first the users come from the `user` lines of the configuration, or from the `aclfile`. Once an ACL command has
 //! changed the users, the shared users apply instead. They are stored in the cluster, or in the shard of a standalone
 //! server. In both cases `requirepass` is the password of `default` on this node, until a rule gives that user a
-//! password. A user that was changed in the files since the last start follows the files (`edits`).
+//! password. A start applies the lines that were edited after the last change of their users (`edits`).
 //!
 //! Frequent callers should cache the result of [`Config::users`] until [`Config::users_version`] changes.
 
 mod edits;
+mod record;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use acl::{Definitions, PubSubDefault, User, Users};
 use parking_lot::{Mutex, RwLock};
 
 pub(crate) use self::edits::record_restored_users;
-use self::edits::{Edits, Record};
+use self::edits::{Edits, Recorder};
+pub use self::record::LineFingerprints;
 use super::files::{self, Files};
 use super::params::{DirectiveScope, Param, ParamKind};
 use super::settings::Settings;
@@ -81,15 +83,17 @@ impl<O> UserLines<O> {
     }
 
     /// Builds the users from these lines. An error comes with the origin of its line.
-    pub(super) fn define(self, default: PubSubDefault) -> Result<Users, (O, String)> {
+    pub(super) fn define(self, default: PubSubDefault) -> Result<(Users, LineFingerprints), (O, String)> {
         let mut definitions = Definitions::new(default);
+        let mut lines = LineFingerprints::default();
         for (words, origin) in self.0 {
             let (name, rules) = words.split_first().map_or((&[][..], &[][..]), |(name, rules)| (name, rules));
             if let Err(error) = definitions.add(name, rules.iter().map(Vec::as_slice)) {
                 return Err((origin, error.to_string()));
             }
+            lines.insert(name, &rules.join(&b' '));
         }
-        Ok(definitions.finish())
+        Ok((definitions.finish(), lines))
     }
 
     /// The origin of the first line.
@@ -99,12 +103,13 @@ impl<O> UserLines<O> {
 }
 
 /// Reads and parses the users in the `aclfile`.
-pub(super) fn read_file(settings: &Settings, files: &dyn Files) -> Result<Users, String> {
+pub(super) fn read_file(settings: &Settings, files: &dyn Files) -> Result<(Users, LineFingerprints), String> {
     let path = settings.users_file().ok_or("aclfile is not set")?;
     let bytes =
         files.read(&path).map_err(|error| format!("Error loading ACLs, opening file '{}': {error}", path.display()))?;
     let text = files::to_utf8(bytes).map_err(|why| format!("{}: {why}", path.display()))?;
-    Users::parse_file(&path.to_string_lossy(), &text, settings.acl_pubsub_default).map_err(|errors| errors.to_string())
+    let users = Users::parse_file(&path.to_string_lossy(), &text, settings.acl_pubsub_default);
+    Ok((users.map_err(|errors| errors.to_string())?, LineFingerprints::of_file(&text)))
 }
 
 impl Settings {
@@ -134,9 +139,8 @@ pub(super) struct UserList {
     version: AtomicU64,
     /// The last version that the process has saved for its next start; `u64::MAX` if it saves none.
     saved_version: AtomicU64,
-    record: Mutex<Record>,
-    /// The `requirepass` of the start, or a later one from the file that was in force.
-    file_requirepass: Mutex<Vec<u8>>,
+    /// `None` in a process without a data directory.
+    recorder: Mutex<Option<Recorder>>,
     present: RwLock<ActiveUsers>,
     watchers: Mutex<Vec<Watcher>>,
 }
@@ -168,8 +172,7 @@ impl UserList {
         Self {
             version: AtomicU64::new(1),
             saved_version: AtomicU64::new(u64::MAX),
-            record: Mutex::default(),
-            file_requirepass: Mutex::new(settings.requirepass.clone()),
+            recorder: Mutex::default(),
             present,
             watchers: Mutex::default(),
         }
@@ -349,7 +352,7 @@ impl Config {
     /// # Errors
     /// What is wrong with the file.
     pub fn read_users(&self) -> Result<Users, String> {
-        read_file(&self.current(), &files::Disk)
+        read_file(&self.current(), &files::Disk).map(|(users, _)| users)
     }
 
     /// Writes the users into the `aclfile` of this node, for ACL SAVE. A crash leaves either the old or the new file.
@@ -360,7 +363,7 @@ impl Config {
         let path = self.current().users_file().ok_or(std::io::ErrorKind::NotFound)?;
         let users = self.users();
         super::atomic_file::replace(&path, &users.file())?;
-        self.record_file_users(&users);
+        self.record_written_users(LineFingerprints::of_users(users.iter()));
         Ok(())
     }
 }

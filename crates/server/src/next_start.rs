@@ -37,6 +37,17 @@ pub(crate) fn read(config: &Config) -> anyhow::Result<Option<Settings>> {
     })
 }
 
+/// Settings with the users and the `requirepass` of the next start; `None` if the files cannot be read.
+pub(crate) fn read_users(config: &Config) -> Option<Settings> {
+    if !can_read_again(config) {
+        return config.with_reread_users();
+    }
+    match load_with(&environment::arguments(), &environment::read().ok()?, &Disk) {
+        Ok(Invocation::Run(loaded)) => Some(loaded.settings),
+        _ => None,
+    }
+}
+
 /// The masters that a Sentinel would not watch after its next start, or with another login.
 pub(crate) fn lost_masters<'a>(config: &Config, watched: &'a [WatchedMaster]) -> Vec<&'a WatchedMaster> {
     let next = match invocation(config) {
@@ -52,14 +63,18 @@ pub(crate) fn lost_masters<'a>(config: &Config, watched: &'a [WatchedMaster]) ->
     watched.iter().filter(|master| !is_kept(master)).collect()
 }
 
-fn invocation(config: &Config) -> anyhow::Result<Option<Invocation>> {
-    let arguments = environment::arguments();
+/// Whether the process has a configuration file. A pipe can be read only once.
+fn can_read_again(config: &Config) -> bool {
     let is_pipe = |file: &Path| fs::metadata(file).is_ok_and(|file| file.file_type().is_fifo());
-    // A pipe can be read only once, and a new binary may know further directives.
-    if config.file().is_none_or(is_pipe) || arguments.iter().any(|word| word == b"-") || restart::is_replaced() {
+    !config.file().is_none_or(is_pipe) && !environment::arguments().iter().any(|word| word == b"-")
+}
+
+fn invocation(config: &Config) -> anyhow::Result<Option<Invocation>> {
+    // A new binary may know further directives.
+    if !can_read_again(config) || restart::is_replaced() {
         return Ok(None);
     }
-    load_with(&arguments, &environment::read()?, &Disk).map(Some).map_err(|why| anyhow!(why.location()))
+    load_with(&environment::arguments(), &environment::read()?, &Disk).map(Some).map_err(|why| anyhow!(why.location()))
 }
 
 /// Tries only what has changed, so that the usual call is cheap.

@@ -80,17 +80,15 @@ pub(crate) async fn keep_saving(node: &Node, config: &Config) {
     let changed = Arc::new(Notify::new());
     let notifier = Arc::clone(&changed);
     config.watch_users(move |_| notifier.notify_one());
-    let mut before = config.users();
     loop {
         // Read the version BEFORE the users, so that the users have at least this version.
         let version = config.users_version();
+        let users = config.shared_users();
+        // Record the change BEFORE saving it. A start after a crash in between then sees it as a missed change.
+        config.record_changed_users(|| crate::next_start::read_users(config));
         let path = path_of(config);
-        if let Err(why) = node::config::replace_or_remove(&path, &encode(config.shared_users())) {
+        if let Err(why) = node::config::replace_or_remove(&path, &encode(users)) {
             tracing::warn!("{} is outdated, so the next start begins with older users: {why}", path.display());
-        }
-        if !config.has_user_edits() {
-            let before = std::mem::replace(&mut before, config.users());
-            config.record_applied_users(crate::next_start::read(config).ok().flatten().as_ref(), &before);
         }
         config.record_saved_users(version);
         changed.notified().await;

@@ -161,3 +161,88 @@ fn an_edit_in_all_files_applies_only_once() {
     restart(&mut nodes.list[1], "default any");
     assert!(!logs_in(&nodes.list[1], "joe secret"));
 }
+
+fn edit(server: &Server, old: &str, new: &str) {
+    let file = server.directory().join(FILE);
+    let text = fs::read_to_string(&file).expect("it is there");
+    assert!(text.contains(old), "{text}");
+    write(&file, &text.replace(old, new));
+}
+
+/// Starts a server whose file has these lines.
+fn start_with(lines: &str) -> Server {
+    let mut server = Server::start(&[]);
+    write(&server.directory().join(FILE), &format!("user admin on >pw +@all\n{lines}"));
+    restart(&mut server, "admin pw");
+    server
+}
+
+fn await_log(server: &mut Server, text: &str) {
+    wait_for(text, || server.process().output().contains(text).then_some(()));
+}
+
+#[test]
+fn a_directive_that_changes_the_meaning_of_a_line_is_no_edit_of_it() {
+    let mut server = start_with("acl-pubsub-default allchannels\nuser ann on >old\n");
+    run_all(&server, &["ACL SETUSER ann resetpass >new"]);
+    edit(&server, "allchannels", "resetchannels");
+    restart(&mut server, "admin pw");
+    assert!(logs_in(&server, "ann new") && !logs_in(&server, "ann old"));
+}
+
+#[test]
+fn the_later_of_an_edit_and_a_command_wins() {
+    let mut server = start_with("user ann on >old +@all\nuser bob on >old +get\n");
+    edit(&server, ">old +@all", ">old +@all -keys");
+    run_all(&server, &["ACL SETUSER ann resetpass >new"]);
+    // An edit of another line does not make that of ann new.
+    edit(&server, ">old +get", ">edited +get");
+    restart(&mut server, "admin pw");
+    assert!(logs_in(&server, "ann new") && !logs_in(&server, "ann old") && logs_in(&server, "bob edited"));
+    await_log(&mut server, "edited or last readable, so their edits are NOT applied");
+
+    edit(&server, ">old +@all", ">again +@all");
+    restart(&mut server, "admin pw");
+    assert!(logs_in(&server, "ann again") && !logs_in(&server, "ann new"));
+}
+
+#[test]
+fn a_command_wins_over_an_edit_that_was_undone_or_could_not_be_read() {
+    let mut server = start_with("user ann on >old +@all\nuser bob on >old +get\n");
+    edit(&server, ">old +@all", ">old +@all -keys");
+    run_all(&server, &["ACL SETUSER ann resetpass >new"]);
+    edit(&server, " -keys", "");
+    edit(&server, "+get", "+get +typo");
+    run_all(&server, &["ACL SETUSER bob resetpass >new"]);
+    edit(&server, "+typo", "+set");
+    restart(&mut server, "admin pw");
+    assert!(logs_in(&server, "ann new") && logs_in(&server, "bob new"));
+}
+
+#[test]
+fn a_command_wins_over_an_earlier_edit_of_requirepass() {
+    for (rules, accepted) in [("resetpass >commanded", "default commanded"), ("nopass", "default any")] {
+        let mut server = start_with("requirepass first\n");
+        edit(&server, "first", "second");
+        run_all(&server, &["AUTH admin pw", &format!("ACL SETUSER default {rules}")]);
+        restart(&mut server, "admin pw");
+        assert!(logs_in(&server, accepted), "{rules}");
+        await_log(&mut server, "edited or last readable, so their edits are NOT applied");
+
+        edit(&server, "second", "third");
+        restart(&mut server, "admin pw");
+        assert!(logs_in(&server, "default third") && !logs_in(&server, accepted));
+    }
+}
+
+#[test]
+fn a_node_that_was_down_does_not_undo_a_command_with_its_requirepass() {
+    let mut nodes = Nodes::create_with(3, 0, &["user admin on >pw +@all"]);
+    run_all(&nodes.list[0], &["ACL SETUSER default >first"]);
+    nodes.list[2].kill();
+    edit(&nodes.list[2], "user admin", "requirepass second\nuser admin");
+    run_all(&nodes.list[0], &["AUTH admin pw", "ACL SETUSER default resetpass >commanded"]);
+    nodes.list[2].relaunch();
+    await_log(&mut nodes.list[2], "was down, so their edits are NOT applied");
+    assert!(nodes.list.iter().all(|node| logs_in(node, "commanded") && !logs_in(node, "second")));
+}

@@ -1,40 +1,78 @@
-//! Finds the ACL users that an operator has changed in a node's files since the node last read or wrote those files.
+//! Decides between an operator's edit of a user in the files of a node, and a change of that user by a command or by the
+//! restart of another node: for each user, the later one wins.
 //!
-//! The file [`USER_RECORD`] in `dir` has the line [`HEAD`], two lines with hashes of `requirepass` (that of the last start,
-//! and a later one from the file that was in force), and the users that the files had. A node without the record, such as
-//! a new or upgraded one, has no edits. A restored one has the line [`RESTORED`] instead: it keeps the users of the backup,
-//! unless they would open a server that its files protect.
+//! No clock is involved, because the time of a file does not tell when one line was edited. Whenever a user changes,
+//! the node reads its files and adds the user's line to its [`Record`], before it confirms the change. So a line that the
+//! record lacks is later than the last change that the node has seen, and the next start applies it. A change that the
+//! node has missed counts as later than the edit.
+//!
+//! A node without a record, such as a new or upgraded one, has no edits. A restored one has the line [`RESTORED`] instead:
+//! it keeps the users of the backup, unless they would open a server that its files protect.
 
 use std::path::{Path, PathBuf};
 
 use acl::Users;
 
-use crate::{Config, Settings, records};
+use super::record::{LineFingerprints, REQUIREPASS, Record};
+use crate::{Config, Settings, files, records};
 
-/// The name of the file in `dir` that records the users of the configuration.
+/// The name of the file in `dir` that has the [`Record`].
 const USER_RECORD: &str = "configured-users";
-const HEAD: &[u8] = b"# Cairn configured users 1\n";
-const REQUIREPASS: &[u8] = b"# requirepass: ";
 const RESTORED: &[u8] = b"# Cairn configured users 1: restored\n";
-
-fn requirepass_line(password: &[u8]) -> Vec<u8> {
-    [REQUIREPASS, &Users::new([]).with_requirepass(password).default_user().line(), b"\n"].concat()
-}
+const DEFAULT: &[u8] = b"default";
 
 /// Records that the users in `dir` come from a backup.
 pub(crate) fn record_restored_users(dir: &Path) -> std::io::Result<()> {
     records::write(&dir.join(USER_RECORD), RESTORED)
 }
 
-/// What this process has done with the record.
-#[derive(Default, PartialEq)]
-pub(super) enum Record {
-    /// The process keeps none, because it has no data directory.
-    #[default]
-    Unused,
-    /// It is that of the previous process.
-    Inherited,
-    Written,
+/// The record of a running process.
+pub(super) struct Recorder {
+    record: Record,
+    /// The shared users whose changes the record includes.
+    users: Users,
+    /// The edits of this start that the shared users may lack. The file keeps their `previous` lines, so that a start
+    /// after a crash finds these edits again.
+    unshared: Vec<Vec<u8>>,
+    previous: LineFingerprints,
+    /// The file keeps the line [`RESTORED`].
+    is_restored: bool,
+}
+
+impl Recorder {
+    fn encode(&self) -> Vec<u8> {
+        let mut record = self.record.clone();
+        self.unshared.iter().for_each(|name| record.seen.copy(name, &self.previous));
+        if self.is_restored { RESTORED.to_vec() } else { record.encode() }
+    }
+}
+
+fn lines_of(settings: &Settings) -> LineFingerprints {
+    let mut lines = settings.user_lines.clone();
+    if !settings.requirepass.is_empty() {
+        lines.insert(REQUIREPASS, &settings.requirepass);
+    }
+    lines
+}
+
+/// Whether `users` are as this line of the files would make them.
+fn is_in_force(name: &[u8], files: &Settings, users: &Users) -> bool {
+    let password = &files.requirepass;
+    match name {
+        REQUIREPASS => password.is_empty() || users.clone().with_edited_requirepass(password) == *users,
+        _ => files.users.with_requirepass(password).find(name) == users.with_requirepass(password).find(name),
+    }
+}
+
+fn listed<'a>(names: impl IntoIterator<Item = &'a Vec<u8>>) -> Option<String> {
+    let names: Vec<_> = names.into_iter().map(|name| String::from_utf8_lossy(name)).collect();
+    (!names.is_empty()).then(|| names.join(" "))
+}
+
+fn warn_of_dropped_edits<'a>(names: impl IntoIterator<Item = &'a Vec<u8>>, reason: &str) {
+    if let Some(users) = listed(names) {
+        tracing::warn!(users, "{reason}, so their edits are NOT applied: use ACL SETUSER, or edit their lines again");
+    }
 }
 
 impl Config {
@@ -48,72 +86,78 @@ impl Config {
         self.file().is_none() && settings.aclfile.is_empty() && settings.users.defined().next().is_none()
     }
 
+    /// The names of the lines in `files` that differ from the record: first the edits, then the overtaken ones.
+    fn edited_names(&self, record: &Record, files: &Settings) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
+        let lines = lines_of(files);
+        let has_password = !files.requirepass.is_empty();
+        // Leaving something out does not open the server to everybody.
+        let is_meant = |name: &Vec<u8>| match &name[..] {
+            REQUIREPASS => has_password,
+            _ if self.has_no_user_files() => false,
+            DEFAULT => has_password || files.users.defined().any(|user| user.name() == DEFAULT),
+            _ => true,
+        };
+        record.changed_names(&lines).into_iter().filter(is_meant).partition(|name| !record.is_overtaken(name, &lines))
+    }
+
     /// At a start: lets the edited users take precedence over the shared ones, until [`Self::drop_user_edits`].
     pub fn use_user_edits(&self) {
-        *self.shared.users.record.lock() = Record::Inherited;
         let settings = self.current();
-        let names = self.edited_names(&settings);
+        let text = records::read(&self.record_path()).unwrap_or_default();
+        let lines = lines_of(&settings);
+        let previous = Record::decode(&text).unwrap_or_else(|| Record::new(lines.clone()));
+        let saved = self.shared.users.present.read().saved.clone();
+        let users = saved.as_ref().map_or(&settings.users, |(_, users)| users).clone();
+        let (mut names, mut overtaken) = self.edited_names(&previous, &settings);
+        overtaken.retain(|name| !is_in_force(name, &settings, &users));
+        warn_of_dropped_edits(&overtaken, "these users have changed after the files were edited or last readable");
+        let unshared = names.clone();
+        // The line of `default` has the last word on its password.
+        if names.iter().any(|name| name == DEFAULT) || !self.shared.users.ignores(&settings.requirepass) {
+            names.retain(|name| name != REQUIREPASS);
+        }
+        if let Some(users) = listed(&names) {
+            tracing::info!(users, "these users have changed in the files of this node, and now apply on all nodes");
+        }
         // `requirepass` needs no edit, unless the backup has overridden it with `nopass`.
         let has_default_password = match settings.requirepass.is_empty() {
             true => !settings.users.needs_no_login(),
             false => self.users().needs_no_login(),
         };
-        if has_default_password && records::read(&self.record_path()).is_some_and(|record| record == RESTORED) {
+        let is_restored = has_default_password && text == RESTORED;
+        if is_restored {
             // The users of the backup may be unknown until the node has loaded its data.
-            let names = vec![settings.users.default_user().name().to_vec()];
-            let edits = Edits { users: settings.users.clone(), names, password: None, known: None, only_closes: true };
-            return self.shared.users.rebuild(&settings.requirepass, |present| present.edits = Some(edits));
+            names = vec![DEFAULT.to_vec()];
         }
-        let has_new_line = names.iter().any(|name| name == settings.users.default_user().name());
-        let password = self.edited_requirepass(&settings).filter(|_| !has_new_line);
-        if names.is_empty() && password.is_none() {
+        let mut record = Record::new(lines.clone());
+        if self.has_no_user_files() {
+            record = previous.clone();
+            if !settings.requirepass.is_empty() {
+                record.see(REQUIREPASS, &lines);
+            }
+        }
+        let recorder = Recorder { record, users, unshared, previous: previous.seen, is_restored };
+        *self.shared.users.recorder.lock() = Some(recorder);
+        if names.is_empty() {
             return self.record_initial_users();
         }
-        let users = names.iter().map(|name| String::from_utf8_lossy(name)).collect::<Vec<_>>().join(" ");
-        if !users.is_empty() {
-            tracing::info!(users, "these users have changed in the files of this node, and now apply on all nodes");
-        }
-        let saved = self.shared.users.present.read().saved.clone();
-        // Saved users without a version stand in for a damaged copy.
-        let known = saved.map_or_else(|| Some((0, self.read_record()?)), |saved| (saved.0 > 0).then_some(saved));
-        let edits = Edits { users: settings.users.clone(), names, password, known, only_closes: false };
+        let known = match saved {
+            _ if is_restored => None,
+            // Saved users without a version stand in for a damaged copy.
+            Some((0, _)) => None,
+            Some((version, users)) => Some((version, Some(users))),
+            None => Some((0, None)),
+        };
+        let edits = Edits { files: Settings::clone(&settings), names, known, only_closes: is_restored };
         self.shared.users.rebuild(&settings.requirepass, |present| present.edits = Some(edits));
     }
 
     /// The users after a start with `next`, if edits in the files would change them.
     pub fn pending_users(&self, next: &Settings) -> Option<Users> {
+        let (names, _) = self.edited_names(&self.shared.users.recorder.lock().as_ref()?.record, next);
         let current = self.users();
-        let edited = current.with_users_of(&next.users, &self.edited_names(next));
-        Some(edited.with_requirepass(&self.current().requirepass))
+        Some(current.with_users_of(&next.users, &names).with_requirepass(&self.current().requirepass))
             .filter(|edited| !edited.differing_names(&current).is_empty())
-    }
-
-    /// A new `requirepass` that would have no effect by itself. Removing the directive is no edit.
-    fn edited_requirepass(&self, settings: &Settings) -> Option<Vec<u8>> {
-        let record = records::read(&self.record_path())?;
-        let lines = record.split_inclusive(|byte| *byte == b'\n');
-        let recorded: Vec<_> = lines.filter(|line| line.starts_with(REQUIREPASS)).collect();
-        let password = &settings.requirepass;
-        let is_new = !password.is_empty() && !recorded.is_empty() && !recorded.contains(&&*requirepass_line(password));
-        (is_new && self.shared.users.ignores(password)).then(|| password.clone())
-    }
-
-    /// Records that the `requirepass` in the file is no edit.
-    pub(crate) fn record_file_requirepass(&self, password: &[u8]) {
-        *self.shared.users.file_requirepass.lock() = password.to_vec();
-        let record = self.shared.users.record.lock();
-        self.read_record().filter(|_| *record != Record::Unused).inspect(|users| self.write_record(users));
-    }
-
-    fn edited_names(&self, settings: &Settings) -> Vec<Vec<u8>> {
-        let Some(recorded) = self.read_record().filter(|_| !self.has_no_user_files()) else { return Vec::new() };
-        let mut names = settings.users.differing_names(&recorded);
-        // A deleted line does not open the server to everybody.
-        let default = settings.users.default_user().name();
-        if settings.requirepass.is_empty() && settings.users.defined().all(|user| user.name() != default) {
-            names.retain(|name| name != default);
-        }
-        names
     }
 
     /// Whether some edits of the start still take precedence.
@@ -139,100 +183,117 @@ impl Config {
             let Some(edits) = present.edits.take() else { return };
             let version = present.source.map_or(0, |(_, version)| version);
             let overtaken = edits.names.iter().filter(|name| edits.is_overtaken(name, &present.shared, version));
-            let users = overtaken.map(|name| String::from_utf8_lossy(name)).collect::<Vec<_>>().join(" ");
-            if !users.is_empty() {
-                tracing::warn!(
-                    users,
-                    "commands may have changed these users since, so their edits are NOT applied: use ACL SETUSER"
-                );
-            }
+            warn_of_dropped_edits(overtaken, "these users may have changed while this node was down");
         });
     }
 
-    /// Records the users that the files had at the start, unless a command has read or written the files since. Call it
-    /// once the node has no edits.
+    /// Records the lines that the files had at the start. Call it once the node has no edits.
     pub fn record_initial_users(&self) {
-        let mut record = self.shared.users.record.lock();
-        let kept = self.read_record().filter(|_| self.has_no_user_files());
-        if *record == Record::Inherited && (kept.is_none() || !self.shared.initial.requirepass.is_empty()) {
-            *record = Record::Written;
-            self.write_record(kept.as_ref().unwrap_or(&self.current().users));
-        }
-    }
-
-    /// Records that the files have these users, and that they are no edits.
-    pub fn record_file_users(&self, users: &Users) {
-        let mut record = self.shared.users.record.lock();
-        if *record != Record::Unused {
-            *record = Record::Written;
-            self.write_record(users);
-        }
-    }
-
-    /// Keeps the next start from undoing a change of the users. Records an edited user if the edit was in force `before` or
-    /// after the change, or if the change has deleted or disabled that user. `files` are the settings of the next start.
-    pub fn record_applied_users(&self, files: Option<&Settings>, before: &Users) {
-        let now = self.users();
-        let is_password = |password: &&[u8]| {
-            [before, &now].iter().any(|users| !users.needs_no_login() && users.default_user().accepts(password))
-        };
-        if let Some(password) = files.map(|files| &files.requirepass[..]).filter(is_password) {
-            self.record_file_requirepass(password);
-        }
-        let Some(of_files) = files.map(|files| files.users.clone()).or_else(|| self.read_users().ok()) else { return };
-        let record = self.shared.users.record.lock();
-        let Some(recorded) = self.read_record().filter(|_| *record == Record::Written) else { return };
-        let effective = of_files.with_requirepass(&self.current().requirepass);
-        let mut names = of_files.differing_names(&recorded);
-        let is_on = |users: &Users, name: &[u8]| users.find(name).is_some_and(|user| user.is_on());
-        let is_revoked = |name: &[u8]| is_on(before, name) && !is_on(&now, name) && of_files.find(name).is_some();
-        names.retain(|name| {
-            is_revoked(name) || [before, &now].iter().any(|users| users.find(name) == effective.find(name))
+        self.change_record(|recorder| {
+            recorder.unshared.clear();
+            recorder.is_restored = false;
         });
-        self.write_record(&recorded.with_users_of(&of_files, &names));
     }
 
-    fn read_record(&self) -> Option<Users> {
-        let record = records::read(&self.record_path())?;
-        let lines = record.strip_prefix(HEAD)?.split_inclusive(|byte| *byte == b'\n');
-        Users::stored(&lines.filter(|line| !line.starts_with(REQUIREPASS)).collect::<Vec<_>>().concat()).ok()
+    /// Records that the node has written these lines of users, so that they are no edits.
+    pub(crate) fn record_written_users(&self, written: LineFingerprints) {
+        self.change_record(|recorder| {
+            recorder.record.replace_users(written);
+            recorder.unshared.retain(|name| name == REQUIREPASS);
+        });
     }
 
-    fn write_record(&self, users: &Users) {
-        let path = self.record_path();
-        let of_start = requirepass_line(&self.shared.initial.requirepass);
-        let of_file = requirepass_line(&self.shared.users.file_requirepass.lock());
-        if let Err(why) = records::write(&path, &[HEAD, &of_start, &of_file, &users.file()].concat()) {
+    /// Records that the node has written its `requirepass`. That of the start is no edit either, as a flag may have set it.
+    pub(crate) fn record_written_requirepass(&self, written: &Settings) {
+        self.change_record(|recorder| recorder.record.overtake(REQUIREPASS, Some(&lines_of(written))));
+    }
+
+    /// Keeps the next start from undoing the changes of the shared users since the last call. `read` returns the
+    /// settings of that start, or `None` if the files cannot be read.
+    pub fn record_changed_users(&self, read: impl FnOnce() -> Option<Settings>) {
+        let now = self.shared.users.present.read().shared.clone();
+        let mut guard = self.shared.users.recorder.lock();
+        let Some(recorder) = guard.as_mut().filter(|recorder| recorder.users != now) else { return };
+        let before = std::mem::replace(&mut recorder.users, now.clone());
+        let mut names = now.changed_names(&before);
+        if names.is_empty() || self.has_no_user_files() {
+            return;
+        }
+        if names.iter().any(|name| name == DEFAULT) {
+            names.push(REQUIREPASS.to_vec());
+        }
+        let unchanged = recorder.encode();
+        let record = &mut recorder.record;
+        recorder.unshared.retain(|name| !names.contains(name));
+        if let Some(files) = read() {
+            let lines = lines_of(&files);
+            let edited = record.changed_names(&lines);
+            names.extend(record.unread_names().cloned());
+            // A new `requirepass` takes effect only at a start, even if `default` follows the directive.
+            let waits_for_start = before.uses_requirepass() && files.requirepass != self.current().requirepass;
+            let (seen, overtaken): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| {
+                let was_in_force = is_in_force(name, &files, &before) && !(name == REQUIREPASS && waits_for_start);
+                edited.binary_search(name).is_err() || was_in_force || is_in_force(name, &files, &now)
+            });
+            let news = overtaken.iter().filter(|name| !record.is_overtaken(name, &lines));
+            warn_of_dropped_edits(news, "these users have changed after the files were edited");
+            seen.iter().for_each(|name| record.see(name, &lines));
+            overtaken.iter().for_each(|name| record.overtake(name, Some(&lines)));
+        } else {
+            names.iter().for_each(|name| record.overtake(name, None));
+        }
+        if recorder.encode() != unchanged {
+            self.write_record(recorder);
+        }
+    }
+
+    /// The settings of this start, with the users that the `aclfile` has at present. `None` if it cannot be read.
+    pub fn with_reread_users(&self) -> Option<Settings> {
+        let mut settings = Settings::clone(&self.shared.initial);
+        if !settings.aclfile.is_empty() {
+            (settings.users, settings.user_lines) = super::read_file(&self.current(), &files::Disk).ok()?;
+        }
+        Some(settings)
+    }
+
+    /// Does nothing in a process without a data directory.
+    fn change_record(&self, change: impl FnOnce(&mut Recorder)) {
+        let Some(recorder) = &mut *self.shared.users.recorder.lock() else { return };
+        change(recorder);
+        self.write_record(recorder);
+    }
+
+    fn write_record(&self, recorder: &Recorder) {
+        let (path, text) = (self.record_path(), recorder.encode());
+        if records::read(&path).is_none_or(|written| written != text)
+            && let Err(why) = records::write(&path, &text)
+        {
             tracing::warn!("{} is outdated, so the next start may undo changes of users: {why}", path.display());
         }
     }
 }
 
-/// The users that were added, changed or deleted in the files.
+/// The lines that were added, changed or deleted in the files.
 pub(super) struct Edits {
-    /// All users of the files.
-    users: Users,
+    files: Settings,
     names: Vec<Vec<u8>>,
-    /// A new `requirepass`.
-    password: Option<Vec<u8>>,
-    /// The shared users when the node stopped, with their version.
-    known: Option<(u64, Users)>,
+    /// The version of the shared users when the node stopped, and these users if there were any. `None` if unknown.
+    known: Option<(u64, Option<Users>)>,
     /// The edits apply only if the shared user `default` needs no password.
     only_closes: bool,
 }
 
 impl Edits {
-    /// Whether a command may have come after the edit of a user, while the node was down. The edit could then bring back a
-    /// deleted user or a revoked password. A deletion has no such risk.
+    /// Whether the user may have changed while the node was down, to something other than its line.
     fn is_overtaken(&self, name: &[u8], users: &Users, version: u64) -> bool {
         let Some((known_version, known)) = self.known.as_ref().filter(|(known_version, _)| version > *known_version)
         else {
             return false;
         };
-        let [known, shared, edited] =
-            [known, users, &self.users].map(|users| users.with_requirepass(b"").find(name).cloned());
-        let may_have_come_and_gone = shared.is_none() && version - known_version > 1;
-        edited.is_some() && shared != edited && (shared != known || may_have_come_and_gone)
+        let user = if name == REQUIREPASS { DEFAULT } else { name };
+        let has_changed = known.as_ref().is_none_or(|known| users.has_changed(user, known));
+        let may_have_come_and_gone = users.find(user).is_none() && version - known_version > 1;
+        (has_changed || may_have_come_and_gone) && !is_in_force(name, &self.files, users)
     }
 
     /// Applies the edits to the shared users of this version.
@@ -242,10 +303,10 @@ impl Edits {
         }
         let names: Vec<_> =
             self.names.iter().filter(|name| !self.is_overtaken(name, users, version)).cloned().collect();
-        let edited = users.with_users_of(&self.users, &names);
-        match &self.password {
-            Some(password) => edited.with_edited_requirepass(password),
-            None => edited,
+        let edited = users.with_users_of(&self.files.users, &names);
+        match names.iter().any(|name| name == REQUIREPASS) {
+            true => edited.with_edited_requirepass(&self.files.requirepass),
+            false => edited,
         }
     }
 }

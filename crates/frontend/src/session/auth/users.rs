@@ -130,11 +130,7 @@ pub(crate) async fn finish_user_change(
     change: &UserChange,
     reply: &mut Reply,
 ) {
-    let done = change_users(node, replica, proxy, change).await;
-    if let (Ok(_), UserChange::Load(users)) = (&done, change) {
-        node.config.record_file_users(users);
-    }
-    match done {
+    match change_users(node, replica, proxy, change).await {
         Ok(Done::Ok) => reply.ok(),
         Ok(Done::Count(count)) => reply.count(count),
         Err(why) => reply.error(why),
