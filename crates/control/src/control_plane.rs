@@ -184,7 +184,7 @@ impl ControlPlane {
 
     /// Whether this server uses peering: it finds its peers without `initial-members`.
     pub fn is_peered(&self) -> bool {
-        self.local.manifest().peering.is_some()
+        self.local.is_peered()
     }
 
     /// Whether this node leads the group without serving its clients.

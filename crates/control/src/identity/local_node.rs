@@ -70,6 +70,11 @@ impl LocalNode {
         self.loaded_manifest().unwrap_or_default()
     }
 
+    /// Whether the manifest records a peering. Each commit asks, so this copies nothing.
+    pub(crate) fn is_peered(&self) -> bool {
+        self.manifest.lock().as_ref().is_some_and(|manifest| manifest.peering.is_some())
+    }
+
     /// The replicas that the node holds; `None` if the manifest is not loaded yet.
     pub(crate) fn loaded_manifest(&self) -> Option<ReplicaManifest> {
         self.manifest.lock().clone()
