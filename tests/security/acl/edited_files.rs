@@ -246,3 +246,25 @@ fn a_node_that_was_down_does_not_undo_a_command_with_its_requirepass() {
     await_log(&mut nodes.list[2], "was down, so their edits are NOT applied");
     assert!(nodes.list.iter().all(|node| logs_in(node, "commanded") && !logs_in(node, "second")));
 }
+
+#[test]
+fn a_node_with_an_empty_dir_ends_a_login_with_a_revoked_password() {
+    let files = Directory::new();
+    let path = files.join("users.acl");
+    write(&path, "user ann on >revoked +@all\nuser bob on >kept +@all\n");
+    let mut trio = Trio::start(&["--aclfile", &path.display().to_string()]);
+    run_all(&trio.nodes[0], &["ACL SETUSER ann resetpass >new"]);
+    trio.nodes[2].kill();
+    fs::remove_dir_all(trio.nodes[2].directory().join("data")).expect("it is the test's");
+    trio.nodes[..2].iter_mut().for_each(|node| node.process().stop());
+    trio.nodes[2].relaunch();
+    let [mut ann, mut bob] = ["AUTH ann revoked", "AUTH bob kept"].map(|login| {
+        let mut client =
+            wait_for("a connection", || Client::try_connect(wire::local(trio.nodes[2].port), TIMEOUT).ok());
+        assert_eq!(client.run(login), Value::ok());
+        client
+    });
+    trio.nodes[..2].iter_mut().for_each(|node| node.process().signal(rustix::process::Signal::CONT));
+    wait_for("a server that serves", || (bob.run("PING").text() == "PONG").then_some(()));
+    assert!(ann.try_call(&[b"PING"]).is_err());
+}

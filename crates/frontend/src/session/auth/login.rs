@@ -77,6 +77,10 @@ impl Login {
         if !subscriptions.all(|to, name| user.may_subscribe(to, name)) {
             return false;
         }
+        if self.identity.early_password.as_ref().is_some_and(|password| !user.accepts(password)) {
+            return false;
+        }
+        self.identity.early_password.take_if(|_| node.control.is_loaded());
         if self.identity.is_early {
             self.identity.is_authenticated = users.needs_no_login();
             self.identity.is_early = !node.control.is_loaded();
@@ -93,8 +97,15 @@ impl Login {
             version,
             is_authenticated: true,
             is_early: false,
+            early_password: None,
             rules: OnceCell::new(),
         };
+    }
+
+    /// Records the password of a login on a node that is still loading. Its users may be outdated, so the connection
+    /// closes if the shared users refuse that password.
+    pub(super) fn record_early_password(&mut self, password: &[u8]) {
+        self.identity.early_password = Some(password.into());
     }
 
     /// Switches the session to the user with this name, whom another session has authenticated. Returns false if this
@@ -152,6 +163,8 @@ struct Identity {
     is_authenticated: bool,
     /// The node did not know its users yet when the client connected.
     is_early: bool,
+    /// See [`Login::record_early_password`].
+    early_password: Option<Box<[u8]>>,
     /// The user's ACL rules, encoded for the log. They are encoded when the client runs its first script.
     rules: OnceCell<CallerRules>,
 }
@@ -161,7 +174,7 @@ impl Identity {
     fn first(users: &Users, version: u64, is_early: bool) -> Self {
         let user = Arc::clone(users.default_user());
         let is_authenticated = users.needs_no_login();
-        Self { user, version, is_authenticated, is_early, rules: OnceCell::new() }
+        Self { user, version, is_authenticated, is_early, early_password: None, rules: OnceCell::new() }
     }
 }
 

@@ -22,12 +22,17 @@ pub(crate) const WRONGPASS: &str = "WRONGPASS invalid username-password pair or 
 impl Session {
     /// Logs the client in, if name and password are right. `command` is the name of the command, as it was sent.
     pub(crate) fn log_in(&mut self, user: &[u8], password: &[u8], command: &[u8]) -> bool {
+        // Ask BEFORE the users are read, which may be replaced meanwhile.
+        let is_early = !self.node.control.is_loaded();
         let (version, users) = users_now(&self.node);
         let of_job = || self.node.auth.job_logins.find(user, self.node.clock.monotonic_ns());
         let found = users.log_in(user, password).cloned().or_else(|| of_job().filter(|job| job.accepts(password)));
         match &found {
             Some(user) => self.login.become_user(&self.client, user, version),
             None => self.record_failed_login(user, LogReason::Login, command, asker_of(&self.multi)),
+        }
+        if is_early && found.is_some() {
+            self.login.record_early_password(password);
         }
         audit_login(&self.node, &self.client, user, "password", found.is_some());
         if found.is_none() {
