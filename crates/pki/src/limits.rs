@@ -110,7 +110,8 @@ impl Limits {
         // An X.509 v1 root cannot say that it is a CA.
         let is_old_root = fields.version.is_none() && fields.is_self_issued();
         let is_netscape_root = fields.is_self_issued() && fields.is_netscape_authority();
-        let is_authority = fields.is_authority().unwrap_or(is_old_root || is_netscape_root || usage == Some(true));
+        let is_implied_authority = is_old_root || is_netscape_root || usage == Some(true);
+        let is_authority = fields.is_authority().unwrap_or(is_implied_authority);
         let purposes = fields.purposes();
         let allows = |wanted: &[_]| purposes.as_ref().is_none_or(|all| all.iter().any(|one| wanted.contains(one)));
         Some(Self {

@@ -171,7 +171,7 @@ impl Journal {
         }
         let (number, (segment, file)) = (self.next, self.current.as_ref().expect("a turn has begun"));
         record.seal(self.generation, number, (*segment, self.writer.at()));
-        self.unsynced.get_or_insert((self.writer.at(), number));
+        self.unsynced.get_or_insert_with(|| (self.writer.at(), number));
         self.writer.append(file, record.pieces())?;
         self.next += 1;
         self.segments.written(number, self.writer.at());

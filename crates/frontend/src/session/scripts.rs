@@ -240,9 +240,7 @@ impl Session {
         match shard::run_as_read(&read_call, shown, &mut exchange.reply) {
             Ok(outcome) if !(remember || refusal.is_none() && must_run_once(&outcome, exchange)) => {
                 reading.release();
-                self.record_script_calls(&outcome.calls);
-                self.node.notifier.send_misses(recorder.take_missed());
-                publish_all(&self.subscriptions, &outcome.published)
+                self.finish_read_script(&outcome, recorder.take_missed())
             }
             Err(ReadStop::Obstacle(obstacle)) => stop_at(obstacle, exchange),
             Ok(_) | Err(ReadStop::Halted(Halt::Writes)) => {
@@ -255,6 +253,13 @@ impl Session {
                 run_on_copy(&self.node, &self.client, &self.tracking, slow, call)
             }
         }
+    }
+
+    /// Records the calls of a script that has only read, and sends its key misses and its messages.
+    fn finish_read_script(&self, outcome: &ReadOutcome, missed: Vec<keyspace::Event>) -> Next {
+        self.record_script_calls(&outcome.calls);
+        self.node.notifier.send_misses(missed);
+        publish_all(&self.subscriptions, &outcome.published)
     }
 
     /// The keys that a read of this session can use. A stale read ignores locks.

@@ -70,6 +70,21 @@ struct Credentials {
     listed: Vec<Authority>,
 }
 
+impl Credentials {
+    /// Words the faults of the listed CAs, which come in their order.
+    fn authority_warnings(&self, faults: impl Iterator<Item = Option<AuthorityFault>>) -> Vec<String> {
+        let warnings = self.listed.iter().zip(faults).filter_map(|((directive, found), fault)| {
+            let (place, name) = (&found.place, found.certificate.name());
+            // A self-signed certificate of this node is listed only for itself.
+            let is_own =
+                self.for_servers.iter().chain([&self.identity]).any(|own| own.certificate == found.certificate);
+            let fault = fault.filter(|fault| !(is_own && matches!(fault, AuthorityFault::EndEntityUsedAsCa)))?;
+            Some(format!("{directive} {place}: a certificate from {name} may be refused, because {fault}"))
+        });
+        warnings.collect()
+    }
+}
+
 /// The rustls configurations for accepting and for opening connections between nodes.
 pub(super) struct Peers {
     pub(super) accept: Arc<ServerConfig>,
@@ -123,15 +138,9 @@ impl TlsMaterial {
         let of_peers = Verifier::new(&roots, Peer::Node);
         let now = unix_now();
         let own_fault = of_peers.authority_fault(identity, now);
-        let warnings = listed.iter().zip(roots.faults(now)).filter_map(|((directive, found), fault)| {
-            let (place, name) = (&found.place, found.certificate.name());
-            // A self-signed certificate of this node is listed only for itself.
-            let is_own = for_servers.iter().chain([identity]).any(|own| own.certificate == found.certificate);
-            let fault = fault.filter(|fault| !(is_own && matches!(fault, AuthorityFault::EndEntityUsedAsCa)))?;
-            Some(format!("{directive} {place}: a certificate from {name} may be refused, because {fault}"))
-        });
         let trusts_itself = of_peers.accepts(identity, now.as_secs());
-        let warnings = warnings.chain(file_warnings(settings, trusts_itself)).collect();
+        let mut warnings = credentials.authority_warnings(roots.faults(now));
+        warnings.extend(file_warnings(settings, trusts_itself));
         let intermediates = for_servers.iter().chain([identity]).flat_map(|own| of_peers.needed_intermediates(own));
         let trusted = listed.iter().map(|(_, found)| found.certificate.clone());
         let authority = trusted.chain(intermediates).min_by_key(|it| it.not_after);
