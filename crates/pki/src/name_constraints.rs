@@ -1,5 +1,5 @@
 //! The name constraints of a CA (RFC 5280, section 4.2.1.10), as far as OpenSSL applies them and webpki does not: to
-//! URIs and email addresses, to a common name that stands for a host name, and from a listed CA above the one at
+//! URIs and email addresses, also those in the subject, to a common name that stands for a host name, and from a listed CA above the one at
 //! which a chain ends.
 
 use pkcs8::ObjectIdentifier;
@@ -7,9 +7,10 @@ use pkcs8::der::asn1::AnyRef;
 use pkcs8::der::{Decode as _, Tag, TagNumber, Tagged as _};
 
 use crate::certificate::Certificate;
-use crate::fields::{ALTERNATIVE_NAMES, Fields};
+use crate::fields::{ALTERNATIVE_NAMES, Fields, has_id};
 
 const NAME_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.30");
+const EMAIL_ADDRESS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.1");
 const PERMITTED: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
 const EMAIL: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(1) };
 const HOST: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(2) };
@@ -25,10 +26,12 @@ pub(crate) struct Names(Vec<(Tag, Vec<u8>)>);
 
 impl Names {
     pub(crate) fn of(der: &[u8]) -> Self {
-        let extension = Fields::parse_leniently(der).and_then(|fields| fields.extension(ALTERNATIVE_NAMES));
+        let fields = Fields::parse_leniently(der);
+        let extension = fields.as_ref().and_then(|fields| fields.extension(ALTERNATIVE_NAMES));
         let alternatives = extension.and_then(|value| Vec::<AnyRef<'_>>::from_der(value).ok()).unwrap_or_default();
         let known = alternatives.iter().filter(|name| [EMAIL, HOST, URI, IP_ADDRESS].contains(&name.tag()));
         let mut names: Vec<_> = known.map(|name| (name.tag(), name.value().to_vec())).collect();
+        names.extend(fields.iter().flat_map(subject_emails).map(|email| (EMAIL, email)));
         let common_name = Certificate::read(der).unwrap_or_default().common_name;
         if is_host_name(&common_name) && names.iter().all(|(kind, _)| *kind != HOST) {
             names.push((HOST, common_name.into_bytes()));
@@ -56,6 +59,18 @@ impl Names {
         }
         Some(())
     }
+}
+
+/// The attributes `emailAddress` of the subject.
+fn subject_emails(fields: &Fields<'_>) -> Vec<Vec<u8>> {
+    let [_, _, _, _, subject, _] = fields.basic;
+    let sets: Vec<AnyRef<'_>> = subject.decode_as().unwrap_or_default();
+    let attributes = sets.into_iter().flat_map(|set| {
+        let sequence = AnyRef::new(Tag::Sequence, set.value());
+        sequence.and_then(|sequence| sequence.decode_as::<Vec<Vec<AnyRef<'_>>>>()).unwrap_or_default()
+    });
+    let emails = attributes.filter(|attribute| has_id(attribute, EMAIL_ADDRESS));
+    emails.filter_map(|attribute| Some(attribute.get(1)?.value().to_vec())).collect()
 }
 
 /// As in OpenSSL, a common name counts as a host name only if it has at least two labels.

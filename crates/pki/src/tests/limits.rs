@@ -228,6 +228,16 @@ fn name_constraints_apply_to_common_names_and_from_every_listed_ca() {
             assert_eq!(files.openssl_accepts_client(listed, sent), is_accepted, "{name}, {alternative}, {listed}");
         }
     }
+    for (email, is_accepted) in [("a@b.c", true), ("bob@d.e", false)] {
+        let options =
+            format!("-config /dev/null -CA sub.crt -CAkey sub.key -days 9 -subj /CN=ann/emailAddress={email}");
+        files.request("client", P256, &options);
+        let found = files.verdict_on_client("root", "sub limited", Revocations::default());
+        assert_eq!(
+            (found.contains("Ok"), files.openssl_accepts_client("root", "sub limited")),
+            (is_accepted, is_accepted)
+        );
+    }
 }
 
 #[test]
