@@ -102,6 +102,11 @@ impl DiskHealth {
         self.found.lock().clone().or_else(damage).or_else(|| is_stalled.then_some(DiskFault::Stalled))
     }
 
+    /// Records a file that is no longer in its place, ahead of the watchdog's next check.
+    pub(crate) fn record_moved(&self, path: &Path) {
+        *self.found.lock() = Some(DiskFault::Moved(path.display().to_string()));
+    }
+
     /// The file that is no longer in its place, if there is one.
     pub(crate) fn moved_file(&self) -> Option<String> {
         match &*self.found.lock() {

@@ -189,7 +189,7 @@ fn a_check_right_after_a_deletion_reports_it_and_ends_no_node() {
         let doomed = if path.is_dir() { files_in(path) } else { vec![path] };
         doomed.iter().for_each(|file| fs::remove_file(file).expect("it exists"));
         admin.says("check", 5, "was moved, replaced or deleted");
-        admin.await_status(6, "was moved, replaced or deleted");
+        admin.says("status", 6, "was moved, replaced or deleted");
         assert!(server.process().ended().is_none());
     }
 }

@@ -64,6 +64,7 @@ impl SledVerifier {
     fn verify(&self) -> io::Result<IndexVerdict> {
         // The watchdog's last result may be some seconds old.
         if let Some(path) = self.shared.watchdog.get().and_then(Watchdog::moved_file) {
+            self.shared.health.record_moved(&path);
             return Ok(IndexVerdict::Damaged(format!("{} was moved, replaced or deleted", path.display())));
         }
         if let Some(watchdog) = self.shared.watchdog.get() {
