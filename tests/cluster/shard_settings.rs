@@ -3,7 +3,7 @@
 use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::server::FILE;
 use crate::harness::trio::Trio;
-use crate::harness::{Client, Value, wait_for};
+use crate::harness::{Client, Server, Value, wait_for};
 
 #[test]
 fn each_shard_has_its_own_settings_and_keeps_them_after_a_failover() {
@@ -128,12 +128,22 @@ fn a_restart_does_not_bring_back_an_older_value_from_the_proxy_port() {
 
 #[test]
 fn an_edit_does_not_undo_a_later_command() {
-    let mut nodes = Nodes::create_with(3, 0, &[]);
+    edit_and_then_set(Nodes::create_with(3, 0, &[]), Server::client);
+}
+
+#[test]
+fn an_edit_does_not_undo_a_later_command_on_the_proxy_port_that_repeats_the_value() {
+    let nodes = Nodes::create_with(3, 0, &["maxmemory 9000000", &format!("proxy-port {FREE_PORT}")]);
+    let port = nodes.proxy_port(0);
+    edit_and_then_set(nodes, |_| Client::connect(port));
+}
+
+fn edit_and_then_set(mut nodes: Nodes, connect: impl FnOnce(&Server) -> Client) {
     let server = &mut nodes.list[0];
     let (file, record) = (server.directory().join(FILE), server.directory().join("data/configured-settings"));
     std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + "\nmaxmemory 3000000\n").unwrap();
     std::fs::File::open(&file).and_then(|file| file.set_modified(std::time::UNIX_EPOCH)).unwrap();
-    assert_eq!(server.client().run("CONFIG SET maxmemory 9000000"), Value::ok());
+    assert_eq!(connect(server).run("CONFIG SET maxmemory 9000000"), Value::ok());
     wait_for("the record", || std::fs::read_to_string(&record).ok().filter(|text| text.contains("maxmemory 3000000")));
     server.kill();
     server.restart();

@@ -5,6 +5,7 @@
 //! followed by those that `CONFIG REWRITE` has written or a command has superseded. All count as unchanged, because
 //! a flag may override the file. A node without the record, such as a new or upgraded one, has no edits.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -116,14 +117,21 @@ impl Config {
         self.write_settings_record(&[lines, written].concat());
     }
 
-    /// Keeps the next start from undoing a change of the settings. For each directive that differs from `before`, records
-    /// its line in `files` if that line has the old or the new value. If the files `are_older` than the change, records
-    /// the line whatever its value.
-    pub fn record_superseded_edits(&self, files: &Settings, are_older: bool, before: &Settings) {
+    /// Keeps the next start from undoing a change of the settings. For each directive that differs from `before` or is
+    /// among `set`, records its line in `files` if that line has the old or the new value. If the files `are_older` than
+    /// the change, records the line whatever its value.
+    pub fn record_superseded_edits(
+        &self,
+        files: &Settings,
+        are_older: bool,
+        before: &Settings,
+        set: &BTreeSet<String>,
+    ) {
         let _recording = self.shared.recording.lock();
         let Some(mut recorded) = self.read_settings_record() else { return };
         for ((line, had), has) in lines_of(files).into_iter().zip(lines_of(before)).zip(lines_of(&self.current())) {
-            if had != has && (are_older || line == had || line == has) && !recorded.contains(&line) {
+            let is_set = had != has || line.split(' ').next().is_some_and(|name| set.contains(name));
+            if is_set && (are_older || line == had || line == has) && !recorded.contains(&line) {
                 recorded.push(line);
             }
         }

@@ -52,6 +52,8 @@ struct State {
     values: BTreeMap<String, SharedValue>,
     /// The names of the overridden values.
     overridden: BTreeSet<String>,
+    /// See [`Config::take_adopted_names`].
+    adopted_names: BTreeSet<String>,
     /// The edits of this start. Each becomes a shared value if it meets an older one.
     edits: Vec<SharedValue>,
     /// The text of the file; `None` if the process keeps none.
@@ -124,11 +126,17 @@ impl Config {
                 tracing::info!(directive = shared.name, value = shared.value, "set for all nodes {origin}");
                 state.values.insert(shared.name.clone(), shared.clone());
                 state.overridden.remove(&shared.name);
+                state.adopted_names.insert(shared.name.clone());
                 self.commit(&plan);
                 adopted.push(shared.clone());
             }
         }
         adopted
+    }
+
+    /// The directives that were set for all nodes since the last call, even to the values that they had.
+    pub fn take_adopted_names(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.shared.values.state.lock().adopted_names)
     }
 
     /// The version that a new change must exceed, whatever the clock of its coordinator says.

@@ -42,8 +42,10 @@ pub(crate) async fn keep_recording(node: &Node, config: &Config) {
     let (sender, mut changes) = watch::channel(0);
     config.watch(move |_| _ = sender.send_replace(SystemClock.wall_ms()));
     let mut before = config.current();
+    drop(config.take_adopted_names());
     while changes.changed().await.is_ok() {
         let changed_at = UNIX_EPOCH + Duration::from_millis(*changes.borrow_and_update());
+        let set = config.take_adopted_names();
         let now = config.current();
         // A single server applies its whole file at each start. The status reports a file that does not load.
         if !node.stands_alone()
@@ -52,7 +54,7 @@ pub(crate) async fn keep_recording(node: &Node, config: &Config) {
             let modified_at = config.file().and_then(|file| file.metadata().ok()?.modified().ok());
             let are_older = modified_at
                 .is_some_and(|modified_at| modified_at + Duration::from_millis(FILE_CLOCK_LAG_MS) < changed_at);
-            config.record_superseded_edits(&files, are_older, &before);
+            config.record_superseded_edits(&files, are_older, &before, &set);
         }
         before = now;
     }
