@@ -107,6 +107,12 @@ impl Users {
         }
     }
 
+    /// Makes the present password of `default` that of all nodes, whatever their `requirepass` is.
+    #[must_use]
+    pub fn with_shared_password(self) -> Self {
+        Self { uses_requirepass: false, ..self }
+    }
+
     fn with_default(&self, default: User) -> Self {
         let mut all = self.all.clone();
         all.insert(DEFAULT.to_vec(), Arc::new(default));

@@ -268,3 +268,16 @@ fn a_node_with_an_empty_dir_ends_a_login_with_a_revoked_password() {
     wait_for("a server that serves", || (bob.run("PING").text() == "PONG").then_some(()));
     assert!(ann.try_call(&[b"PING"]).is_err());
 }
+
+#[test]
+fn a_requirepass_in_place_of_the_line_of_default_opens_no_other_node() {
+    const LINE: &str = "user default on nopass ~* &* +@all";
+    let mut nodes = Nodes::create_with(3, 0, &[LINE, "cluster-secret secret"]);
+    run_all(&nodes.list[0], &["ACL SETUSER default >old"]);
+    nodes.list.iter().for_each(|node| edit(node, LINE, "requirepass new"));
+    for at in 0..2 {
+        restart(&mut nodes.list[at], "new");
+        wait_for("the edit on all nodes", || nodes.list.iter().all(|node| !logs_in(node, "old")).then_some(()));
+        assert!(nodes.list.iter().all(|node| logs_in(node, "new") && node.client().run("PING").is_error("NOAUTH")));
+    }
+}

@@ -136,6 +136,8 @@ impl Config {
                 record.see(REQUIREPASS, &lines);
             }
         }
+        let moves_password =
+            names.iter().any(|name| name == DEFAULT) && lines.has(REQUIREPASS) && !previous.seen.has(REQUIREPASS);
         let recorder = Recorder { record, users, unshared, previous: previous.seen, is_restored };
         *self.shared.users.recorder.lock() = Some(recorder);
         if names.is_empty() {
@@ -148,7 +150,7 @@ impl Config {
             Some((version, users)) => Some((version, Some(users))),
             None => Some((0, None)),
         };
-        let edits = Edits { files: Settings::clone(&settings), names, known, only_closes: is_restored };
+        let edits = Edits { files: Settings::clone(&settings), names, known, only_closes: is_restored, moves_password };
         self.shared.users.rebuild(&settings.requirepass, |present| present.edits = Some(edits));
     }
 
@@ -166,13 +168,15 @@ impl Config {
     }
 
     /// The users on which a change builds: the shared ones with the edits. Also returns whether the edits alter them.
-    pub fn users_with_edits(&self) -> (Users, bool) {
+    pub fn users_with_edits(&self, has_peers: bool) -> (Users, bool) {
         let requirepass = &self.current().requirepass;
         let present = self.shared.users.present.read();
         let shared = present.shared.with_requirepass(requirepass);
         let Some(edits) = &present.edits else { return (shared, false) };
         let version = present.source.map_or(0, |(_, version)| version);
         let edited = edits.apply(&shared, version).with_requirepass(requirepass);
+        // The other nodes run without a `requirepass` until they restart, so `default` would need no password there.
+        let edited = if has_peers && edits.moves_password { edited.with_shared_password() } else { edited };
         let is_altered = edited != shared;
         (edited, is_altered)
     }
@@ -281,6 +285,8 @@ pub(super) struct Edits {
     known: Option<(u64, Option<Users>)>,
     /// The edits apply only if the shared user `default` needs no password.
     only_closes: bool,
+    /// The line of `default` was changed or deleted, and `requirepass` is new.
+    moves_password: bool,
 }
 
 impl Edits {

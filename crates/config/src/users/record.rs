@@ -53,6 +53,10 @@ impl LineFingerprints {
         };
     }
 
+    pub(super) fn has(&self, name: &[u8]) -> bool {
+        self.0.contains_key(name)
+    }
+
     fn get(&self, name: &[u8]) -> &str {
         self.0.get(name).map_or(NONE, String::as_str)
     }

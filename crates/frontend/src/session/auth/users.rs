@@ -168,7 +168,7 @@ async fn commit_users(
     for _ in 0..TRIES_MAX {
         // Read the version BEFORE the users, so that the users have at least this version.
         let version = control::users_version(control);
-        let (users, has_new_edits) = config.users_with_edits();
+        let (users, has_new_edits) = config.users_with_edits(control.has_peers());
         let (next, done) = change(&users)?;
         // Until the first change, each server has the users of its own files, and the others lack its edits.
         let has_unshared_edits = version == 0 && config.has_user_edits() && control.has_peers();
