@@ -141,8 +141,9 @@ fn an_edit_does_not_undo_a_later_command_on_the_proxy_port_that_repeats_the_valu
 fn edit_and_then_set(mut nodes: Nodes, connect: impl FnOnce(&Server) -> Client) {
     let server = &mut nodes.list[0];
     let (file, record) = (server.directory().join(FILE), server.directory().join("data/configured-settings"));
-    std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + "\nmaxmemory 3000000\n").unwrap();
-    std::fs::File::open(&file).and_then(|file| file.set_modified(std::time::UNIX_EPOCH)).unwrap();
+    let edited = std::fs::read_to_string(&file).expect("it is the test's") + "\nmaxmemory 3000000\n";
+    std::fs::write(&file, edited).expect("it is the test's");
+    std::fs::File::open(&file).and_then(|file| file.set_modified(std::time::UNIX_EPOCH)).expect("it is the test's");
     assert_eq!(connect(server).run("CONFIG SET maxmemory 9000000"), Value::ok());
     wait_for("the record", || std::fs::read_to_string(&record).ok().filter(|text| text.contains("maxmemory 3000000")));
     server.kill();
