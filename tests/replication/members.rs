@@ -89,6 +89,24 @@ fn three_servers_grow_to_five_and_shrink_again() {
 }
 
 #[test]
+fn a_removal_that_waits_for_a_stopped_learner_names_it() {
+    let (mut trio, admin) = trio();
+    let mut learner = Server::start(&[]);
+    admin.does(&format!("join {}", address(learner.port)));
+    let leader = trio.leader();
+    let voter = trio.others(leader)[0];
+    learner.kill();
+    // The learner counts as caught up until it has missed an entry for the length of a lease.
+    assert_eq!(trio.nodes[leader].client().run("SET key 2"), Value::ok());
+    trio.nodes[voter].kill();
+    wait_for("a silent voter", || (!trio.nodes[leader].info("raft_silent_voters").is_empty()).then_some(()));
+    let remove = |port| format!("remove {} --force", address(port));
+    admin.says(&remove(trio.nodes[voter].port), 3, &format!("start or remove {} first", address(learner.port)));
+    admin.does(&remove(learner.port));
+    wait_for("the removal of both", || admin.run("status").1.contains("2 of 2 nodes answer").then_some(()));
+}
+
+#[test]
 fn replicaof_makes_the_named_member_the_master_or_fails() {
     let (trio, _) = trio();
     let leader = trio.leader();
