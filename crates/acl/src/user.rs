@@ -187,6 +187,11 @@ impl User {
         Self { needs_no_password: false, passwords: vec![PasswordHash::of(password)], ..self.clone() }
     }
 
+    /// A copy of the user that has the passwords of `other`.
+    pub(crate) fn with_passwords_of(&self, other: &Self) -> Self {
+        Self { needs_no_password: other.needs_no_password, passwords: other.passwords.clone(), ..self.clone() }
+    }
+
     /// Whether this is the user's only password.
     pub(crate) fn has_only(&self, password: &[u8]) -> bool {
         self.passwords == [PasswordHash::of(password)]

@@ -113,6 +113,21 @@ impl Users {
         Self { uses_requirepass: false, ..self }
     }
 
+    /// Gives `default` the passwords of `line`, if it follows `requirepass` and needs no password. So a node that has
+    /// its password in a `user` line does not open when it gets the users of nodes with `requirepass`.
+    pub fn with_passwords_of_line(&self, line: &User) -> Option<Self> {
+        let default = self.default_user();
+        (self.uses_requirepass && default.needs_no_password())
+            .then(|| self.with_default(default.with_passwords_of(line)))
+    }
+
+    /// If these users remove the password that `before` has for all nodes, makes that apply on all nodes too.
+    #[must_use]
+    pub fn with_shared_removal_of_password(self, before: &Self) -> Self {
+        let is_removed = !before.uses_requirepass && self.default_user().needs_no_password();
+        if is_removed { self.with_shared_password() } else { self }
+    }
+
     fn with_default(&self, default: User) -> Self {
         let mut all = self.all.clone();
         all.insert(DEFAULT.to_vec(), Arc::new(default));

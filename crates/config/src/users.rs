@@ -159,7 +159,15 @@ struct ActiveUsers {
     is_loaded: bool,
     /// They take precedence over `shared` and `saved`.
     edits: Option<Edits>,
+    /// The user `default` of this node's files, if its line sets the passwords. They stand in for an empty `requirepass`.
+    default_line: Option<Arc<User>>,
     current: Arc<Users>,
+}
+
+impl ActiveUsers {
+    fn with_passwords_of_line(&self, users: &Users) -> Option<Users> {
+        users.with_passwords_of_line(self.default_line.as_ref()?)
+    }
 }
 
 impl UserList {
@@ -167,8 +175,16 @@ impl UserList {
     pub(super) fn new(settings: &Settings) -> Self {
         let shared = settings.users.clone();
         let current = Arc::new(shared.with_requirepass(&settings.requirepass));
-        let present =
-            RwLock::new(ActiveUsers { source: None, shared, saved: None, is_loaded: false, edits: None, current });
+        let default_line = (!shared.uses_requirepass()).then(|| Arc::clone(shared.default_user()));
+        let present = RwLock::new(ActiveUsers {
+            source: None,
+            shared,
+            saved: None,
+            is_loaded: false,
+            edits: None,
+            default_line,
+            current,
+        });
         Self {
             version: AtomicU64::new(1),
             saved_version: AtomicU64::new(u64::MAX),
@@ -193,6 +209,8 @@ impl UserList {
             let stored = present.saved.as_ref().map_or(&present.shared, |(_, saved)| saved);
             let edited = present.edits.as_ref().map(|edits| edits.apply(stored, loaded_version.unwrap_or(0)));
             let current = edited.as_ref().unwrap_or(stored).with_requirepass(requirepass);
+            // CONFIG REWRITE has to keep the line, so its passwords do not count as a `requirepass`.
+            let current = present.with_passwords_of_line(&current).map_or(current, Users::with_shared_password);
             if *present.current == current && !had_edits && present.source == source {
                 return;
             }
@@ -320,6 +338,11 @@ impl Config {
     /// Activates the users that the node has adopted meanwhile, or else those of its files.
     pub fn drop_saved_users(&self) {
         self.shared.users.rebuild(&self.current().requirepass, |present| present.saved = None);
+    }
+
+    /// Records that ACL LOAD has found no password of `default` in this node's files.
+    pub fn forget_default_line(&self) {
+        self.shared.users.rebuild(&self.current().requirepass, |present| present.default_line = None);
     }
 
     /// On a proxy-only node: activates the users that apply on a member.

@@ -281,3 +281,53 @@ fn a_requirepass_in_place_of_the_line_of_default_opens_no_other_node() {
         assert!(nodes.list.iter().all(|node| logs_in(node, "new") && node.client().run("PING").is_error("NOAUTH")));
     }
 }
+
+const CLOSED_LINE: &str = "user default on >pw ~* &* +@all";
+
+fn cluster_closed_by(line: &str) -> Nodes {
+    let mut nodes = Nodes::create_with(3, 0, &["cluster-secret secret", "# login"]);
+    nodes.list.iter().for_each(|node| edit(node, "# login", line));
+    nodes.list.iter_mut().for_each(|node| restart(node, "pw"));
+    nodes
+}
+
+fn is_closed(server: &Server) -> bool {
+    logs_in(server, "pw") && server.client().run("PING").is_error("NOAUTH")
+}
+
+#[test]
+fn a_node_with_its_password_in_a_line_stays_closed_among_nodes_with_requirepass() {
+    let mut nodes = cluster_closed_by("requirepass pw");
+    edit(&nodes.list[2], "requirepass pw", CLOSED_LINE);
+    // The command takes back the edit.
+    run_all(&nodes.list[0], &["AUTH pw", "ACL SETUSER default -flushall"]);
+    for _ in 0..2 {
+        restart(&mut nodes.list[2], "pw");
+        run_all(&nodes.list[2], &["AUTH pw", "ACL SETUSER app on", "CONFIG REWRITE"]);
+        assert!(nodes.list.iter().all(is_closed));
+    }
+    run_all(&nodes.list[2], &["AUTH pw", "ACL SETUSER default nopass"]);
+    assert!(nodes.list.iter().all(|node| node.client().run("PING").text() == "PONG"));
+}
+
+#[test]
+fn acl_load_removes_the_password_of_the_line_of_default() {
+    let directory = Directory::new();
+    let file = directory.join("users.acl");
+    write(&file, CLOSED_LINE);
+    let mut server = Server::start(&[]);
+    write(&server.directory().join(FILE), &format!("aclfile {}\n", file.display()));
+    restart(&mut server, "pw");
+    write(&file, "user default on nopass ~* &* +@all");
+    run_all(&server, &["AUTH pw", "ACL LOAD"]);
+    run_all(&server, &["CONFIG SET requirepass pw"]);
+    assert!(is_closed(&server));
+}
+
+#[test]
+fn an_edit_removes_the_password_of_the_line_of_default_on_all_nodes() {
+    let mut nodes = cluster_closed_by(CLOSED_LINE);
+    edit(&nodes.list[0], CLOSED_LINE, "user default on nopass ~* &* +@all -flushall");
+    restart(&mut nodes.list[0], "default any");
+    wait_for("no password", || nodes.list.iter().all(|node| node.client().run("PING").text() == "PONG").then_some(()));
+}

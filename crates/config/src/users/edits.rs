@@ -172,13 +172,18 @@ impl Config {
         let requirepass = &self.current().requirepass;
         let present = self.shared.users.present.read();
         let shared = present.shared.with_requirepass(requirepass);
-        let Some(edits) = &present.edits else { return (shared, false) };
+        let on_this_node = |users: Users| present.with_passwords_of_line(&users).unwrap_or(users);
+        let Some(edits) = &present.edits else { return (on_this_node(shared), false) };
         let version = present.source.map_or(0, |(_, version)| version);
         let edited = edits.apply(&shared, version).with_requirepass(requirepass);
-        // The other nodes run without a `requirepass` until they restart, so `default` would need no password there.
-        let edited = if has_peers && edits.moves_password { edited.with_shared_password() } else { edited };
+        let edited = match has_peers {
+            // The other nodes run without a `requirepass` until they restart, and must not keep the old password.
+            true if edits.moves_password => edited.with_shared_password(),
+            true => edited.with_shared_removal_of_password(&shared),
+            false => edited,
+        };
         let is_altered = edited != shared;
-        (edited, is_altered)
+        (on_this_node(edited), is_altered)
     }
 
     /// Lets the shared users apply alone, once they include the edits.

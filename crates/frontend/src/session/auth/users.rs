@@ -170,6 +170,7 @@ async fn commit_users(
         let version = control::users_version(control);
         let (users, has_new_edits) = config.users_with_edits(control.has_peers());
         let (next, done) = change(&users)?;
+        let next = if control.has_peers() { next.with_shared_removal_of_password(&users) } else { next };
         // Until the first change, each server has the users of its own files, and the others lack its edits.
         let has_unshared_edits = version == 0 && config.has_user_edits() && control.has_peers();
         let is_news = next != users || has_new_edits || has_unshared_edits;
@@ -186,6 +187,9 @@ async fn commit_users(
         }
         if is_done.map_err(error_line)? {
             config.drop_user_edits();
+            if next.uses_requirepass() && next.default_user().needs_no_password() {
+                config.forget_default_line();
+            }
             // Otherwise a start after a crash would apply the edits again, and undo this change.
             config.record_initial_users();
             drop(sharing);
