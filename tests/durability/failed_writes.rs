@@ -67,7 +67,7 @@ fn fill_each_file(fault: &str) {
         process
     };
     let mut process = start();
-    let mut length = 0;
+    let (mut length, mut refused_count) = (0, 0);
     for (file, bytes) in
         [("journal", 10), ("raft", 10), ("marks", 10), ("journal", 9_000_000), ("raft", 5000), ("", 10)]
     {
@@ -86,10 +86,18 @@ fn fill_each_file(fault: &str) {
         assert!(reader.run("DEL list").is_error("MISCONF "));
 
         fs::remove_file(&switch).expect("it exists");
-        length += 1;
-        assert_eq!(writer.reply().expect("a reply"), Value::Integer(length));
+        // A background write may fail while the command still arrives. Then the command is refused, and has no effect.
+        let reply = writer.reply().expect("a reply");
+        if reply.is_error("MISCONF ") {
+            refused_count += 1;
+        } else {
+            length += 1;
+            assert_eq!(reply, Value::Integer(length));
+        }
         wait_for("a write", || (reader.run("SET key value") == Value::ok()).then_some(()));
+        assert_eq!(reader.run("LLEN list"), Value::Integer(length));
     }
+    assert!(refused_count <= 3, "too few writes have waited for space");
     process.signal(Signal::KILL);
     process.end();
     let _process = start();
