@@ -124,7 +124,7 @@ async fn forget(node: &Service, leaving: &Node, dry_run: bool) -> CallResult<Str
             // The vote of the leaving server may be due to a learner, which has to catch up first.
             let silent = cluster_status(node).await?.nodes.into_iter().find(|one| !one.answers && one.id != leaving.id);
             let advice =
-                silent.map_or("repeat the call".into(), |one| format!("start or remove {} first", one.address));
+                silent.map_or_else(|| "repeat the call".into(), |one| format!("start or remove {} first", one.address));
             return Err(ErrorLine::new(format!("UNCERTAIN {} is still a member: {advice}", leaving.address)));
         }
         sleep(POLL_EVERY).await;
