@@ -329,3 +329,19 @@ pub(crate) fn switch_to_tls(nodes: &mut Nodes) {
     let master = nodes.master_of(0, "foo");
     load.finish().check(&mut nodes.client(master));
 }
+
+#[test]
+#[ignore = "needs OpenSSL and redis-cli"]
+fn a_certificate_logs_in_on_the_sentinel_port() {
+    let (authority, port) = (Authority::new(), free_port());
+    let flags = format!("--sentinel-port {port} --tls-sentinel yes --tls-auth-clients-user CN");
+    let server = authority.server_with(&flags.split(' ').collect::<Vec<_>>());
+    authority.sign("stranger", "stranger", &[]);
+    let mut plain = server.client();
+    assert_eq!(plain.run("ACL SETUSER client on +ping"), Value::ok());
+    let refused = authority.redis_cli(port, "client", "SENTINEL RESET *\n");
+    assert!(refused.contains("NOPERM"), "{refused}");
+    assert_eq!(plain.run("CONFIG SET requirepass secret"), Value::ok());
+    assert_eq!(authority.redis_cli(port, "client", "PING\n"), "PONG\n");
+    assert!(authority.redis_cli(port, "stranger", "PING\n").contains("NOAUTH"));
+}

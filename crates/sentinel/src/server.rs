@@ -135,14 +135,23 @@ impl<W: Watcher, C: Clock> SentinelServer<W, C> {
     }
 
     /// Serves one client until it disconnects or is too slow. If there are too many clients, the client gets an error.
-    pub async fn serve<S: AsyncRead + AsyncWrite + Unpin>(self: Rc<Self>, mut stream: S, address: String) {
+    /// `certified` has the users that the client's certificate names.
+    pub async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
+        self: Rc<Self>,
+        mut stream: S,
+        address: String,
+        certified: &[String],
+    ) {
         if self.clients.get() >= self.config.current().maxclients as usize {
             let _ = write(&mut stream, b"-ERR max number of clients reached\r\n").await;
             return;
         }
         self.accepted.set(self.accepted.get() + 1);
         self.clients.set(self.clients.get() + 1);
-        let session = Session::new(self.accepted.get(), address, &self.config.users());
+        let mut session = Session::new(self.accepted.get(), address, &self.config.users());
+        if let Some(event) = session.log_in_certified(certified, &self.config.users()) {
+            event.record(&self.audit, &session.address, b"+OK\r\n");
+        }
         let reply = Reply::new(Protocol::Resp2);
         // Ignore the error: the connection is closing, so no reply can be sent.
         let _ = Connection { server: &self, session, reply, events: None }.run(&mut stream).await;

@@ -75,6 +75,13 @@ impl Session {
         }
     }
 
+    /// Logs the client in as the first enabled user that its certificate names. Returns the event for the audit log.
+    pub(crate) fn log_in_certified(&mut self, names: &[String], users: &Users) -> Option<AuditEvent> {
+        let name = names.iter().find(|name| users.find(name.as_bytes()).is_some_and(|user| user.is_on()))?;
+        (self.is_authenticated, self.user) = (true, name.clone().into_bytes());
+        Some(AuditEvent { name: "login", user: name.clone(), command: String::new() })
+    }
+
     /// Whether the client's user was deleted, so that the connection must close.
     pub(crate) fn has_lost_user(&self, users: &Users) -> bool {
         users.find(&self.user).is_none()

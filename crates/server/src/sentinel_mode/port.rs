@@ -7,7 +7,7 @@ use std::rc::Rc;
 use adapters::sentinel::Process;
 use node::config::Config;
 use node::tasks::spawn;
-use node::{Node, NodeThread, OsThreads, Threads as _};
+use node::{Node, NodeThread, OsThreads, Stream as _, Threads as _};
 use raft::Clock;
 use sentinel::{RequestOutcome, SentinelRequest, SentinelServer, SentinelState, Watcher};
 use tokio::io::AsyncWriteExt as _;
@@ -84,11 +84,12 @@ pub(crate) async fn serve<W: Watcher, C: Clock>(listeners: Ports, server: Rc<Sen
         activity.mark();
         let server = Rc::clone(&server);
         let why = protected_mode_refusal(&config.current(), !config.users().needs_no_login(), client.ip());
+        let certified = stream.certified_users().to_vec();
         async move {
             match why {
                 // A short error fits into the socket's buffer, so this does not wait.
                 Some(why) => drop(stream.write_all(format!("-{why}\r\n").as_bytes()).await),
-                None => server.serve(stream, client.to_string()).await,
+                None => server.serve(stream, client.to_string(), &certified).await,
             }
         }
     };
