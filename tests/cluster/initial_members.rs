@@ -60,3 +60,22 @@ fn a_drained_node_that_returns_empty_replaces_its_former_self() {
     wait_for("the replacement", || (!nodes[0].client().run("CLUSTER NODES").text().contains(&former)).then_some(()));
     admin.await_well();
 }
+
+#[test]
+fn a_node_changes_no_user_before_it_has_joined() {
+    let _room = Room::take(3);
+    let ports = [(); 3].map(|()| free_port());
+    let launch = |port| {
+        let flags = format!("--cluster-enabled yes --initial-members {}", ports.map(address).join(" "));
+        Server::launch(CAIRN, port, Directory::new(), flags.split(' ').map(str::to_owned).collect())
+    };
+    let early = launch(ports[1]);
+    wait_for("a node", || answers(early.port).then_some(()));
+    assert!(early.client().run("ACL SETUSER ann on").is_error("CLUSTERDOWN"));
+    let others = [ports[0], ports[2]].map(launch);
+    wait_for("a cluster", || early.client().run("CLUSTER INFO").text().contains("cluster_state:ok").then_some(()));
+    wait_for("a new user", || (early.client().run("ACL SETUSER ann on nopass").text() == "OK").then_some(()));
+    for node in &others {
+        wait_for("a login", || (node.client().run("AUTH ann any").text() == "OK").then_some(()));
+    }
+}

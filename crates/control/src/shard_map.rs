@@ -109,6 +109,16 @@ impl ControlPlane {
         self.cluster().is_some() || self.config.current().initial_members.len() > 1 || self.is_peered()
     }
 
+    /// Whether this cluster node is still alone, and about to take the metadata of its other `initial-members`.
+    pub fn awaits_initial_members(&self) -> bool {
+        let Some(cluster) = self.cluster().filter(|_| self.config.current().initial_members.len() > 1) else {
+            return false;
+        };
+        cluster.topology().is_none_or(|topology| {
+            topology.nodes().len() == 1 && topology.shards().values().all(|shard| shard.slots.is_empty())
+        })
+    }
+
     /// Whether this node's clients use a cluster: the node is in one, or is a proxy-only node for one.
     pub fn serves_cluster(&self) -> bool {
         self.cluster().is_some() || self.upstream().and_then(Upstream::table).is_some_and(|table| table.is_cluster)
