@@ -266,7 +266,9 @@ fn a_node_with_an_empty_dir_ends_a_login_with_a_revoked_password() {
     });
     trio.nodes[..2].iter_mut().for_each(|node| node.process().signal(rustix::process::Signal::CONT));
     wait_for("a server that serves", || (bob.run("PING").text() == "PONG").then_some(()));
+    wait_for("the shared users", || logs_in(&trio.nodes[2], "ann new").then_some(()));
     assert!(ann.try_call(&[b"PING"]).is_err());
+    assert_eq!(bob.run("PING").text(), "PONG");
 }
 
 #[test]
