@@ -1,6 +1,6 @@
 //! The name constraints of a CA (RFC 5280, section 4.2.1.10), as far as OpenSSL applies them and webpki does not: to
-//! URIs and email addresses, also those in the subject, to a common name that stands for a host name, and from a listed CA above the one at
-//! which a chain ends.
+//! URIs, to email addresses (also in the subject), and to a common name that stands for a host name. They also apply
+//! if their CA is listed above the one at which a chain ends.
 
 use pkcs8::ObjectIdentifier;
 use pkcs8::der::asn1::AnyRef;

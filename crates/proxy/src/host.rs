@@ -17,7 +17,7 @@ pub trait ClientHost: Send + Sync {
     fn record_link(&self, number: u64, client: Option<u64>);
     /// Why a client may no longer run a command that has waited; `None` if it still may.
     fn revoked(&self, client: u64, database: u8, spec: &Spec, arguments: Arguments<'_>) -> Option<Revoked>;
-    /// Kills a blocked client that has closed its socket. Returns whether it has, also if no read has found that yet.
+    /// Kills a blocked client if it has closed its socket, even before a read notices that. Returns whether it has.
     fn kill_if_hung_up(&self, client: u64) -> bool;
     /// The subscribers that a script's PUBLISH counts.
     fn subscribers(&self) -> Arc<NodeSubscribers>;

@@ -212,7 +212,8 @@ impl Config {
         });
     }
 
-    /// Records that the node has written its `requirepass`. That of the start is no edit either, as a flag may have set it.
+    /// Records that the node has written its `requirepass`. The value of this start stays recorded too, because a flag
+    /// may set it again.
     pub(crate) fn record_written_requirepass(&self, written: &Settings) {
         self.change_record(|recorder| recorder.record.overtake(REQUIREPASS, Some(&lines_of(written))));
     }

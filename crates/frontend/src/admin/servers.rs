@@ -121,7 +121,7 @@ async fn forget(node: &Service, leaving: &Node, dry_run: bool) -> CallResult<Str
     let (until, question) = (Instant::now() + STEP_WITHIN, Question::RemoveServer(leaving.id.clone()));
     while !dry_run && !request_node::<bool>(node, master(&cluster_status(node).await?)?, &question).await? {
         if Instant::now() >= until {
-            // The vote of the leaving server may be due to a learner, which has to catch up first.
+            // A learner may have to take over the vote of the leaving server, and cannot while it is down.
             let silent = cluster_status(node).await?.nodes.into_iter().find(|one| !one.answers && one.id != leaving.id);
             let advice =
                 silent.map_or_else(|| "repeat the call".into(), |one| format!("start or remove {} first", one.address));

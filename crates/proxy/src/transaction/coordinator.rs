@@ -102,8 +102,8 @@ impl<'a> Coordinator<'a> {
         }
     }
 
-    /// Waits until the blocked clients that the transaction has woken are served. A client that was blocked itself must
-    /// have left its line, or it would wait for those who wait for it.
+    /// Waits until the blocked clients that the transaction has woken are served. A caller that was blocked itself must
+    /// leave its line first, because the clients behind it cannot be served until then.
     pub(crate) async fn await_woken(&mut self) {
         let steps = std::mem::take(&mut self.filled).into_iter().map(|shard| (shard, Step::AwaitWoken));
         // The transaction is committed whatever the answers are.
