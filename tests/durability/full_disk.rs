@@ -419,7 +419,8 @@ fn a_full_disk_stops_writes_and_neither_reads_nor_starts() {
     for number in 2..KEYS / 2 {
         assert_eq!(client.run(&format!("DEL {}", key(number))), Value::Integer(1));
     }
-    for _ in 0..3 {
+    // sled's summary grows with each start, and at some point needs another block.
+    for _ in 0..12 {
         // Another program takes whatever a start has freed.
         server.fill(0);
         server.restart();

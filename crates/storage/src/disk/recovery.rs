@@ -158,14 +158,19 @@ pub(crate) fn open_copy(path: &Path) -> Result<sled::Db, Error> {
 
 fn open_or_repair(path: &Path, cache_bytes: u64) -> Result<sled::Db, Error> {
     await_lock(&path.join("db"))?;
-    match open_sled(path, cache_bytes) {
-        // The summary may be what is damaged, and its space may be what sled needs to write the next one.
-        Err(Error::Damaged { .. } | Error::Full { .. }) if summary::remove_if_redundant(path, segment_bytes(path))? => {
-            open_sled(path, cache_bytes)
-        }
-        Err(Error::Full { .. }) if reserve::use_spare(path, summary::bytes(path)?) => open_sled(path, cache_bytes),
-        opened => opened,
+    let mut opened = open_sled(path, cache_bytes);
+    let Err(Error::Damaged { .. } | Error::Full { .. }) = opened else { return opened };
+    let mut lacking_bytes = summary::bytes(path)?;
+    // The summary may be what is damaged, and its space may be what sled needs to write the next one.
+    if summary::remove_if_redundant(path, segment_bytes(path))? {
+        opened = open_sled(path, cache_bytes);
     }
+    // The next summary may be longer than the last. Each round shortens the spare file, until it is empty.
+    while matches!(opened, Err(Error::Full { .. })) && reserve::use_spare(path, lacking_bytes) {
+        opened = open_sled(path, cache_bytes);
+        lacking_bytes *= 2;
+    }
+    opened
 }
 
 /// Opens sled in order to read it only. The periodic flush is off, so sled reclaims no space.
