@@ -167,3 +167,25 @@ fn a_member_that_returns_empty_at_once_acknowledges_no_write() {
         assert!(reply.is_error("MASTERDOWN"), "was the master: {was_master}, {reply:?}");
     }
 }
+
+#[test]
+fn a_superseded_server_saves_the_writes_that_it_has_acknowledged_before_it_joins() {
+    let mut trio = Trio::start(&[]);
+    wait_for("three voters", || trio.all_vote().then_some(()));
+    trio.nodes[0].kill();
+    trio.nodes[1..].iter_mut().for_each(|node| node.process().stop());
+    let mut empty = Server::launch(CAIRN, trio.nodes[0].port, Directory::new(), Vec::new());
+    await_reply(empty.port, "SET acknowledged yes", "OK");
+    trio.nodes[1..].iter_mut().for_each(|node| node.process().signal(rustix::process::Signal::CONT));
+    await_reply(empty.port, "GET acknowledged", "MASTERDOWN");
+    await_reply(empty.port, &format!("REPLICAOF 127.0.0.1 {}", trio.nodes[1].port), "OK");
+    wait_for("the join", || (ask(empty.port, "EXISTS acknowledged")? == Value::Integer(0)).then_some(()));
+
+    let log = empty.process().output();
+    let name = log.split_whitespace().find(|word| word.starts_with("superseded-")).expect("the log names the file");
+    let directory = Directory::new();
+    std::fs::create_dir(directory.join("data")).expect("it is the test's");
+    std::fs::copy(empty.directory().join("data").join(name), directory.join("data/dump.rdb")).expect("the file");
+    let reader = Server::launch(CAIRN, free_port(), directory, Vec::new());
+    await_reply(reader.port, "GET acknowledged", "yes");
+}

@@ -13,7 +13,7 @@ pub(crate) const LOADING: &str = "LOADING Redis is loading the dataset in memory
 /// Why a server serves no data after `rival` has superseded it. The text has no error code.
 pub(crate) fn superseded(rival: &control::Rival) -> String {
     format!(
-        "{rival}, and this server has other data. REPLICAOF with the master's address discards that data. \
+        "{rival}, and this server has other data. REPLICAOF with the master's address replaces that data. \
          REPLICAOF NO ONE makes this server a separate master. With initial-members, restart it with an empty dir \
          instead"
     )

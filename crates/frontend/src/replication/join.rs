@@ -8,6 +8,7 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::Member;
@@ -125,8 +126,21 @@ impl Service {
     /// Joins the shard of the server that has sent this invitation, and requests the restart that this needs.
     pub(crate) async fn join_shard(&self, invitation: Invitation) -> Result<(), NotDone> {
         let Invitation { peer, host } = invitation;
+        self.maybe_save_superseded().await?;
         control::leave_and_join(&self.control, peer, host).await?;
         self.shutdown.request_restart(Restart::Joined);
+        Ok(())
+    }
+
+    /// Saves the data of a superseded server. It may have acknowledged writes before the others found it.
+    async fn maybe_save_superseded(&self) -> io::Result<()> {
+        let home = self.control.home();
+        let has_writes = self.control.superseded_by().is_some() && home.shard.applied.revision() > 0;
+        let Some(group) = home.group().filter(|_| has_writes) else { return Ok(()) };
+        let name = format!("superseded-{}.rdb", group.id());
+        let saved = self.save_copy(&home, name.clone(), Arc::clone(&self.persistence.saving.create)).await;
+        saved.map_err(|why| io::Error::other(format!("this server keeps its data, because {name} failed: {why}")))?;
+        tracing::warn!("the master may lack writes that this server has acknowledged. Its data is saved in {name}");
         Ok(())
     }
 }
