@@ -248,27 +248,18 @@ fn a_node_that_was_down_does_not_undo_a_command_with_its_requirepass() {
 }
 
 #[test]
-fn a_node_with_an_empty_dir_ends_a_login_with_a_revoked_password() {
+fn a_rewritten_requirepass_outlasts_the_password_that_the_aclfile_has_saved() {
     let files = Directory::new();
     let path = files.join("users.acl");
-    write(&path, "user ann on >revoked +@all\nuser bob on >kept +@all\n");
-    let mut trio = Trio::start(&["--aclfile", &path.display().to_string()]);
-    run_all(&trio.nodes[0], &["ACL SETUSER ann resetpass >new"]);
-    trio.nodes[2].kill();
-    fs::remove_dir_all(trio.nodes[2].directory().join("data")).expect("it is the test's");
-    trio.nodes[..2].iter_mut().for_each(|node| node.process().stop());
-    trio.nodes[2].relaunch();
-    let [mut ann, mut bob] = ["AUTH ann revoked", "AUTH bob kept"].map(|login| {
-        let mut client =
-            wait_for("a connection", || Client::try_connect(wire::local(trio.nodes[2].port), TIMEOUT).ok());
-        assert_eq!(client.run(login), Value::ok());
-        client
-    });
-    trio.nodes[..2].iter_mut().for_each(|node| node.process().signal(rustix::process::Signal::CONT));
-    wait_for("a server that serves", || (bob.run("PING").text() == "PONG").then_some(()));
-    wait_for("the shared users", || logs_in(&trio.nodes[2], "ann new").then_some(()));
-    assert!(ann.try_call(&[b"PING"]).is_err());
-    assert_eq!(bob.run("PING").text(), "PONG");
+    write(&path, "");
+    let mut server = Server::start(&[]);
+    write(&server.directory().join(FILE), &format!("requirepass old\naclfile {}\n", path.display()));
+    restart(&mut server, "old");
+    run_all(&server, &["AUTH old", "ACL SAVE", "ACL LOAD", "CONFIG SET requirepass new", "CONFIG REWRITE"]);
+    for _ in 0..2 {
+        restart(&mut server, "new");
+        assert!(!logs_in(&server, "old"));
+    }
 }
 
 #[test]

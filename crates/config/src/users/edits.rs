@@ -215,6 +215,10 @@ impl Config {
     /// Records that the node has written its `requirepass`. The value of this start stays recorded too, because a flag
     /// may set it again.
     pub(crate) fn record_written_requirepass(&self, written: &Settings) {
+        // The `aclfile` may still have the previous password, which only an edit overrides.
+        if !written.aclfile.is_empty() && self.shared_users_version() == 0 && self.users().uses_requirepass() {
+            return;
+        }
         self.change_record(|recorder| recorder.record.overtake(REQUIREPASS, Some(&lines_of(written))));
     }
 
