@@ -3,7 +3,8 @@
 use crate::harness::nodes::address;
 use crate::harness::room::Room;
 use crate::harness::server::{CAIRN, FILE, answers, free_port};
-use crate::harness::{Directory, Server, wait_for};
+use crate::harness::wire::encode;
+use crate::harness::{Client, Directory, Server, Value, wait_for};
 use crate::operations::admin_cli::Admin;
 
 /// A restarted node joins while it still reopens its shard. That is a race, so the test has several rounds.
@@ -62,20 +63,47 @@ fn a_drained_node_that_returns_empty_replaces_its_former_self() {
 }
 
 #[test]
-fn a_node_changes_no_user_before_it_has_joined() {
+fn changes_for_all_nodes_wait_until_a_node_has_joined() {
+    const CHANGES: [&[&[u8]]; 4] = [
+        &[b"ACL", b"SETUSER", b"ann", b"on", b"nopass"],
+        &[b"CONFIG", b"SET", b"slowlog-max-len", b"77"],
+        &[b"FUNCTION", b"LOAD", b"#!lua name=early\nredis.register_function('f', function() return 1 end)"],
+        &[b"FT.CREATE", b"early", b"SCHEMA", b"title", b"TEXT"],
+    ];
     let _room = Room::take(3);
     let ports = [(); 3].map(|()| free_port());
-    let launch = |port| {
-        let flags = format!("--cluster-enabled yes --initial-members {}", ports.map(address).join(" "));
-        Server::launch(CAIRN, port, Directory::new(), flags.split(' ').map(str::to_owned).collect())
+    let proxy_port = free_port();
+    let launch = |port, more: &str| {
+        let flags = format!("--cluster-enabled yes --initial-members {} {more}", ports.map(address).join(" "));
+        Server::launch(CAIRN, port, Directory::new(), flags.split_whitespace().map(str::to_owned).collect())
     };
-    let early = launch(ports[1]);
+    let early = launch(ports[2], &format!("--proxy-port {proxy_port} --proxy-timeout 100"));
     wait_for("a node", || answers(early.port).then_some(()));
-    assert!(early.client().run("ACL SETUSER ann on").is_error("CLUSTERDOWN"));
-    let others = [ports[0], ports[2]].map(launch);
-    wait_for("a cluster", || early.client().run("CLUSTER INFO").text().contains("cluster_state:ok").then_some(()));
-    wait_for("a new user", || (early.client().run("ACL SETUSER ann on nopass").text() == "OK").then_some(()));
+    for change in CHANGES {
+        assert!(Client::connect(proxy_port).call(change).is_error("CLUSTERDOWN"));
+    }
+    assert_eq!(Client::connect(proxy_port).run("CONFIG SET proxy-timeout 60000"), Value::ok());
+    let mut clients = CHANGES.map(|change| {
+        let mut client = Client::connect(proxy_port);
+        client.send(&encode(change)).expect("it is connected");
+        client
+    });
+    let others = [ports[0], ports[1]].map(|port| launch(port, ""));
+    for client in &mut clients {
+        let reply = client.reply().expect("a reply");
+        assert!(!reply.is_error(""), "{reply:?}");
+    }
     for node in &others {
-        wait_for("a login", || (node.client().run("AUTH ann any").text() == "OK").then_some(()));
+        for (line, expected) in [
+            ("ACL USERS", "ann"),
+            ("CONFIG GET slowlog-max-len", "77"),
+            ("FUNCTION LIST", "early"),
+            ("FT._LIST", "early"),
+        ] {
+            let has_it = |reply: Value| reply.text().contains(expected);
+            let flat =
+                |reply: Value| reply.elements().into_iter().flat_map(|part| [part.elements(), vec![part]].concat());
+            wait_for(line, || flat(node.client().run(line)).any(has_it).then_some(()));
+        }
     }
 }

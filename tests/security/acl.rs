@@ -2,6 +2,7 @@
 
 mod blocked;
 mod edited_files;
+mod joining;
 mod redis_files;
 
 use std::collections::BTreeMap;

@@ -47,7 +47,7 @@ pub use check::{Asker, Reason, Refusal};
 pub use error::{Fault, RuleError};
 pub use file::{DefinitionError, Definitions, FileErrors, FileLine, UserLine, user_lines};
 pub use log::{AclLog, Denied, LogReason, LoggedRefusal};
-pub use password::fingerprint;
+pub use password::{PasswordHash, fingerprint};
 pub use replies::{write_categories, write_dry_run, write_password};
 pub use user::{PubSubDefault, User};
 pub use users::{CannotRemoveDefaultUser, SetUserError, Users};

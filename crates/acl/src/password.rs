@@ -6,10 +6,11 @@ use crate::error::Fault;
 
 /// The SHA-256 of a password.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct PasswordHash([u8; 32]);
+pub struct PasswordHash([u8; 32]);
 
 impl PasswordHash {
-    pub(crate) fn of(password: &[u8]) -> Self {
+    /// Hashes a password.
+    pub fn of(password: &[u8]) -> Self {
         Self(Sha256::digest(password).into())
     }
 

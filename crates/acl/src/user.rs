@@ -171,9 +171,13 @@ impl User {
 
     /// Whether the user can log in with this password.
     pub fn accepts(&self, password: &[u8]) -> bool {
-        let given = PasswordHash::of(password);
+        self.accepts_hash(&PasswordHash::of(password))
+    }
+
+    /// Whether the user can log in with the password that has this hash.
+    pub fn accepts_hash(&self, given: &PasswordHash) -> bool {
         // Compare with every password, so that the timing does not reveal which one matched.
-        let is_right = self.passwords.iter().fold(false, |is_right, known| is_right | known.is(&given));
+        let is_right = self.passwords.iter().fold(false, |is_right, known| is_right | known.is(given));
         self.is_on && (self.needs_no_password || is_right)
     }
 

@@ -162,6 +162,11 @@ impl Users {
         user.filter(|_| is_right)
     }
 
+    /// Authenticates the first enabled user among those that a client's certificate names.
+    pub fn log_in_certified(&self, names: &[String]) -> Option<&Arc<User>> {
+        names.iter().filter_map(|name| self.find(name.as_bytes())).find(|user| user.is_on())
+    }
+
     /// Computes the user that ACL SETUSER would change or create, without storing it. Once the change is committed, the
     /// caller stores the result with [`Users::insert`].
     ///

@@ -162,6 +162,8 @@ struct ActiveUsers {
     /// The user `default` of this node's files, if its line sets the passwords. They stand in for an empty `requirepass`.
     default_line: Option<Arc<User>>,
     current: Arc<Users>,
+    /// See [`Config::users_at_catch_up`].
+    at_catch_up: Option<(u64, Arc<Users>)>,
 }
 
 impl ActiveUsers {
@@ -184,6 +186,7 @@ impl UserList {
             edits: None,
             default_line,
             current,
+            at_catch_up: None,
         });
         Self {
             version: AtomicU64::new(1),
@@ -328,6 +331,27 @@ impl Config {
     /// Records that the data is loaded. The shared users replace the saved ones once they have reached their version.
     pub fn record_loaded_users(&self) {
         self.shared.users.rebuild(&self.current().requirepass, |present| present.is_loaded = true);
+        self.record_catch_up();
+    }
+
+    /// Records that the node has loaded its data, joined a cluster, or caught up after a start. Counts as a change of
+    /// the users, so that sessions check their earlier logins.
+    pub fn record_catch_up(&self) {
+        let list = &self.shared.users;
+        let watchers = list.watchers.lock();
+        let current = {
+            let mut present = list.present.write();
+            let version = list.version.fetch_add(1, Ordering::Release) + 1;
+            present.at_catch_up = Some((version, Arc::clone(&present.current)));
+            Arc::clone(&present.current)
+        };
+        watchers.iter().for_each(|watcher| watcher(&current));
+    }
+
+    /// The users at the last [`Self::record_catch_up`], if that came after this [`Self::users_version`].
+    pub fn users_at_catch_up(&self, version: u64) -> Option<Arc<Users>> {
+        let present = self.shared.users.present.read();
+        present.at_catch_up.as_ref().filter(|(at, _)| *at > version).map(|(_, users)| Arc::clone(users))
     }
 
     /// Whether the users of the previous process still apply.

@@ -9,6 +9,7 @@
 //! SET. Connections use [`Cluster::routes`] and what a [`TopologyObserver`] derives from the routes. reconciler.rs
 //! reconciles this node with the topology.
 
+mod admission;
 mod availability;
 mod meta;
 mod routes;
@@ -26,6 +27,7 @@ use slot::Slot;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use topology::{Mark, NodeId, Overlay, ShardId, Topology, View};
 
+use admission::Admission;
 pub use meta::{Decision, Meta, Undecided};
 pub(crate) use meta::{decode_change, encode_change, stored_topology};
 pub use routes::Routes;
@@ -104,6 +106,7 @@ pub struct Cluster {
     pub(crate) recovery: RecoveryState,
     /// While the cluster is being formed: the nodes in `initial-members` that do not answer.
     pub(crate) missing_members: Mutex<Vec<String>>,
+    pub(crate) admission: Admission,
 }
 
 /// A CLUSTER MEET request, with the peer address of the other node.
@@ -167,6 +170,7 @@ impl Cluster {
             reset_count: AtomicU64::new(0),
             recovery: RecoveryState::new(),
             missing_members: Mutex::default(),
+            admission: Admission::default(),
         }
     }
 
@@ -378,10 +382,12 @@ impl Cluster {
         let Some(topology) = self.topology() else { return };
         // Adopt the topology's ACL users BEFORE clients are served with this topology. Skip a topology that predates
         // this node's join.
-        if self.is_current(&topology) {
+        let is_current = self.is_current(&topology);
+        if is_current {
             let users = topology.users();
             self.config.adopt_users(topology.cluster().0, users.version, &users.payload);
         }
+        self.admission.follow(&topology, is_current, &self.config);
         overlay.prune(&topology);
         // Drop the announcements of forgotten nodes, so that a node that joins again does not count as stopping.
         self.stopping.lock().retain(|node, _| topology.node(*node).is_some());

@@ -288,7 +288,7 @@ impl ControlPlane {
 
     /// The peer addresses of the other nodes of the cluster or, without a cluster, of the other members of the node's
     /// only group.
-    pub(crate) fn other_nodes(&self) -> Vec<PeerAddress> {
+    pub fn other_nodes(&self) -> Vec<PeerAddress> {
         let local = self.id();
         if let Some(cluster) = self.cluster() {
             let topology = cluster.topology();

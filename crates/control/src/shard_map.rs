@@ -109,14 +109,14 @@ impl ControlPlane {
         self.cluster().is_some() || self.config.current().initial_members.len() > 1 || self.is_peered()
     }
 
-    /// Whether this cluster node is still alone, and about to take the metadata of its other `initial-members`.
-    pub fn awaits_initial_members(&self) -> bool {
-        let Some(cluster) = self.cluster().filter(|_| self.config.current().initial_members.len() > 1) else {
-            return false;
-        };
-        cluster.topology().is_none_or(|topology| {
-            topology.nodes().len() == 1 && topology.shards().values().all(|shard| shard.slots.is_empty())
-        })
+    /// Whether this cluster node is about to take the users, settings and functions of other nodes.
+    pub fn is_joining(&self) -> bool {
+        self.cluster().is_some_and(|cluster| !cluster.admission.has_joined())
+    }
+
+    /// Whether the node's data or a join may still replace its users.
+    pub fn has_provisional_users(&self) -> bool {
+        !self.is_loaded() || self.cluster().is_some_and(|cluster| !cluster.admission.is_final())
     }
 
     /// Whether this node's clients use a cluster: the node is in one, or is a proxy-only node for one.

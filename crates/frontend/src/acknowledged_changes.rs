@@ -48,7 +48,9 @@ impl UserChanges {
         config.watch_users(move |users| {
             if let Some(changes) = changes.upgrade() {
                 let mut last = changes.0.lock();
-                last.before = Some(std::mem::replace(&mut last.after, Arc::clone(users)));
+                if !Arc::ptr_eq(&last.after, users) {
+                    last.before = Some(std::mem::replace(&mut last.after, Arc::clone(users)));
+                }
             }
         });
         own

@@ -84,8 +84,8 @@ impl Service {
         !self.config.users().needs_no_login()
     }
 
-    /// Closes the connections of deleted users whenever the users change. Also wakes the I/O threads, which disconnect
-    /// subscribers that have lost the permission for a channel.
+    /// Closes the connections of deleted users and of refused early logins whenever the users change. Also wakes the I/O
+    /// threads, which disconnect subscribers that have lost the permission for a channel.
     pub(crate) fn follow_users(self: &Arc<Self>) {
         let weak = Arc::downgrade(self);
         let last = Mutex::new(self.config.users());
@@ -94,9 +94,13 @@ impl Service {
                 if std::mem::replace(&mut *last.lock(), Arc::clone(users)).file() != users.file() {
                     service.stats.users_changed_ms.store(service.clock.wall_ms(), Ordering::Relaxed);
                 }
-                let is_deleted = |client: &Arc<Client>| users.find(&client.summary.lock().user).is_none();
-                let deleted = service.clients.all().into_iter().filter(is_deleted);
-                deleted.for_each(|client| client.killed.store(true, Ordering::Relaxed));
+                let caught_up = service.config.users_at_catch_up(service.config.users_version() - 1);
+                let has_lost_login = |client: &Arc<Client>| match &caught_up {
+                    Some(users) => client.summary.lock().is_refused_by(users),
+                    None => users.find(&client.summary.lock().user).is_none(),
+                };
+                let ended = service.clients.all().into_iter().filter(has_lost_login);
+                ended.for_each(|client| client.killed.store(true, Ordering::Relaxed));
                 service.shutdown.wake_io_threads();
             }
         });

@@ -113,11 +113,10 @@ impl Session {
         tally: Arc<Tally>,
         subscriptions: Subscriptions,
     ) -> Self {
-        let version = node.config.users_version();
-        let began_before_loaded = !node.control.is_loaded();
-        let began_before_serving =
-            began_before_loaded || node.persistence.loading.is_on() || control::may_have_lost_directory(&node.control);
-        let login = Login::new(&node.config.users(), version, began_before_loaded);
+        let began_before_serving = !node.control.is_loaded()
+            || node.persistence.loading.is_on()
+            || control::may_have_lost_directory(&node.control);
+        let login = Login::new(&node, &client);
         let seed = node.control.random.next_u64();
         let proxy = ProxyState::new(&node, &client);
         if proxy.is_proxy_client() && (node.control.cluster().is_some() || node.control.upstream().is_some()) {

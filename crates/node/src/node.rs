@@ -162,6 +162,11 @@ impl Node {
         self.frontend.share_user_edits().await
     }
 
+    /// Whether the node's cluster or shard has other members.
+    pub fn has_other_nodes(&self) -> bool {
+        !self.control.other_nodes().is_empty()
+    }
+
     /// Waits briefly until the node has all acknowledged changes of the users. Returns whether it has.
     pub async fn confirm_users(&self) -> bool {
         control::confirm_state(&self.control).await

@@ -149,8 +149,9 @@ impl<W: Watcher, C: Clock> SentinelServer<W, C> {
         self.accepted.set(self.accepted.get() + 1);
         self.clients.set(self.clients.get() + 1);
         let mut session = Session::new(self.accepted.get(), address, &self.config.users());
-        if let Some(event) = session.log_in_certified(certified, &self.config.users()) {
-            event.record(&self.audit, &session.address, b"+OK\r\n");
+        let is_certified = session.log_in_certified(certified, &self.config.users());
+        if let Some(event) = session.audited.take() {
+            event.record(&self.audit, &session.address, if is_certified { b"+OK" } else { b"-WRONGPASS" });
         }
         let reply = Reply::new(Protocol::Resp2);
         // Ignore the error: the connection is closing, so no reply can be sent.

@@ -75,11 +75,22 @@ impl Session {
         }
     }
 
-    /// Logs the client in as the first enabled user that its certificate names. Returns the event for the audit log.
-    pub(crate) fn log_in_certified(&mut self, names: &[String], users: &Users) -> Option<AuditEvent> {
-        let name = names.iter().find(|name| users.find(name.as_bytes()).is_some_and(|user| user.is_on()))?;
-        (self.is_authenticated, self.user) = (true, name.clone().into_bytes());
-        Some(AuditEvent { name: "login", user: name.clone(), command: String::new() })
+    /// Logs the client in by the names in its certificate. Returns whether that has succeeded.
+    pub(crate) fn log_in_certified(&mut self, names: &[String], users: &Users) -> bool {
+        let Some(last) = names.last() else { return false };
+        let found = users.log_in_certified(names);
+        self.become_user(users, found.map_or(last.as_bytes(), |user| user.name()), found.is_some())
+    }
+
+    /// Ends an attempt to log in under this name, and has it audited. Returns `is_accepted`.
+    fn become_user(&mut self, users: &Users, name: &[u8], is_accepted: bool) -> bool {
+        let known = users.find(name).map(|_| String::from_utf8_lossy(name).into_owned());
+        self.audited = Some(AuditEvent { name: "login", user: known.unwrap_or_default(), command: String::new() });
+        if is_accepted {
+            self.is_authenticated = true;
+            self.user = name.to_vec();
+        }
+        is_accepted
     }
 
     /// Whether the client's user was deleted, so that the connection must close.
@@ -253,12 +264,7 @@ impl Session {
     }
 
     fn log_in(&mut self, users: &Users, user: &[u8], password: &[u8]) -> bool {
-        let known = users.find(user).map(|_| String::from_utf8_lossy(user).into_owned());
-        self.audited = Some(AuditEvent { name: "login", user: known.unwrap_or_default(), command: String::new() });
-        let Some(user) = users.log_in(user, password) else { return false };
-        self.is_authenticated = true;
-        self.user = user.name().to_vec();
-        true
+        self.become_user(users, user, users.log_in(user, password).is_some())
     }
 
     fn hello(&mut self, arguments: Arguments<'_>, users: &Users, reply: &mut Reply) -> Next {

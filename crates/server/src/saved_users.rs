@@ -95,6 +95,17 @@ pub(crate) async fn keep_saving(node: &Node, config: &Config) {
     }
 }
 
+/// Has the sessions check their early logins once the node has the changes that it has missed while it was down.
+pub(crate) async fn catch_up(node: &Node, config: &Config) {
+    if !node.has_other_nodes() {
+        return;
+    }
+    while !node.confirm_users().await {
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+    config.record_catch_up();
+}
+
 /// Makes the edits in the node's files a change of the shared users. Waits for a majority if there are any.
 pub(crate) async fn share_edits(node: &Node, config: &Config) {
     while config.has_user_edits() && node.share_user_edits().await.is_err() {

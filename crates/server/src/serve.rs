@@ -265,6 +265,7 @@ async fn load_and_announce_ready(
             node.follow_while_leading(),
             Box::pin(modules.keep_loading(node)),
             Box::pin(saved_users::keep_saving(node, config)),
+            Box::pin(saved_users::catch_up(node, config)),
             Box::pin(saved_users::share_edits(node, config)),
             Box::pin(crate::configured_settings::share_edits(node, config)),
             crate::configured_settings::keep_recording(node, config),

@@ -68,6 +68,7 @@ pub(crate) fn observe_status(node: &ControlPlane, replica: &Replica, status: &St
     // Outside of a cluster, start to serve clients once a leader is known. A cluster node starts earlier, as soon
     // as it knows where to redirect them.
     if node.cluster().is_none()
+        && has_applied_admission(replica, status)
         && (replica.shard.role.serving_state() != ServingState::Leaderless || interim.is_some() && status.ready)
     {
         node.answer_clients();
@@ -75,6 +76,12 @@ pub(crate) fn observe_status(node: &ControlPlane, replica: &Replica, status: &St
     if let Some(why) = &status.stopped {
         node.fail(why.clone());
     }
+}
+
+/// Whether a replica has the data and the users from the time when it was added to its group.
+fn has_applied_admission(replica: &Replica, status: &Status) -> bool {
+    let is_member = replica.group().is_some_and(|group| status.member(group.me().replica).is_some());
+    status.leads() || is_member && status.applied.is_some_and(|applied| applied.index >= status.membership_index)
 }
 
 /// Transfers the leadership of these replicas and of the metadata group to other nodes, because this node is

@@ -11,6 +11,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use acl::Users;
 use adapters::Transport;
 use parking_lot::Mutex;
 use platform::{DynStream, HangupProbe};
@@ -18,6 +19,7 @@ use proxy::context::{BackendContext, ClientContext};
 use shard::{Route, Shard, UnblockReason};
 use tokio::sync::watch;
 
+use super::credential::Credential;
 use crate::invalidations::Invalidations;
 use limit::ClientMemoryLimit;
 pub(crate) use limit::limit_bytes;
@@ -168,13 +170,15 @@ pub(crate) struct UnsentOutput {
 }
 
 /// What a connection publishes about its client, for CLIENT LIST and INFO.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Summary {
     pub(crate) name: String,
     pub(crate) lib_name: String,
     pub(crate) lib_version: String,
     /// The name of the user.
     pub(crate) user: Vec<u8>,
+    /// Set if the client connected or logged in while the node's users were provisional.
+    pub(crate) early_credential: Option<Credential>,
     pub(crate) database: usize,
     pub(crate) protocol: u8,
     /// The number of queued commands inside MULTI.
@@ -204,6 +208,17 @@ pub(crate) struct Summary {
     pub(crate) output: UnsentOutput,
 }
 
+impl Summary {
+    /// Whether the connection has to close, because the users that the node has caught up with refuse its early login.
+    /// A client that has presented nothing may still log in, unless it gets messages without asking.
+    pub(crate) fn is_refused_by(&self, users: &Users) -> bool {
+        let gets_messages = self.monitors || self.reads_feed || self.subscriptions != [0; 3] || self.tracking.is_some();
+        self.early_credential.as_ref().is_some_and(|credential| {
+            !credential.is_accepted(users, &self.user) && (gets_messages || !matches!(credential, Credential::None))
+        })
+    }
+}
+
 impl Default for Summary {
     fn default() -> Self {
         Self {
@@ -211,6 +226,7 @@ impl Default for Summary {
             lib_name: String::new(),
             lib_version: String::new(),
             user: b"default".to_vec(),
+            early_credential: None,
             database: 0,
             protocol: 2,
             queued: None,

@@ -1,6 +1,6 @@
 //! Predicates that classify commands, shared by several modules of the session.
 
-use commands::{Handler, SessionCommand, Spec};
+use commands::{Handler, ScriptCommand, SessionCommand, Spec};
 
 pub(super) fn is_exec(spec: &Spec) -> bool {
     matches!(spec.handler, Handler::Session(SessionCommand::Exec))
@@ -24,4 +24,10 @@ pub(super) fn runs_at_once(spec: &Spec) -> bool {
 /// Whether the command may read or write the data.
 pub(crate) fn is_on_data(spec: &Spec) -> bool {
     spec.has_keys() || spec.uses_data() || spec.may_write_by_script()
+}
+
+/// Whether a command changes the function libraries, which all nodes share.
+pub(super) fn changes_functions(spec: &Spec) -> bool {
+    use ScriptCommand::{FunctionDelete, FunctionFlush, FunctionLoad, FunctionRestore};
+    matches!(spec.handler, Handler::Script(FunctionLoad | FunctionDelete | FunctionFlush | FunctionRestore))
 }

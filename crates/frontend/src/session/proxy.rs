@@ -322,10 +322,9 @@ impl Session {
 
 /// What a forwarded command may do besides replying.
 fn effect_of(spec: &Spec, shard_map: &ShardMap) -> Effect {
-    use ScriptCommand::{FunctionDelete, FunctionFlush, FunctionLoad, FunctionRestore};
     match spec.handler {
-        Handler::Script(FunctionLoad | FunctionDelete | FunctionFlush | FunctionRestore)
-        | Handler::Node(NodeCommand::Acl(_)) => Effect::Unstored,
+        _ if super::command_kind::changes_functions(spec) => Effect::Unstored,
+        Handler::Node(NodeCommand::Acl(_)) => Effect::Unstored,
         Handler::Script(ScriptCommand::Load | ScriptCommand::Flush) | Handler::Write(_) => Effect::Stored,
         _ if spec.may_write_by_script() => Effect::Stored,
         // FCALL_RO may use the variables of its library. In a cluster it needs a request id for that.

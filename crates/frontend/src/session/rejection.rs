@@ -55,6 +55,8 @@ pub(crate) enum Rejection {
     /// A monitor has sent a command on keys. Valkey treats a monitor as a kind of replica.
     MonitorUsesKeys,
     Loading,
+    /// The node has not joined its cluster yet.
+    Joining,
     /// A proxy-only node cannot run the command, or not yet. Holds the error.
     ProxyOnly(String),
     /// The replica is quarantined: it loads no data until the other nodes have decided whether it may participate.
@@ -97,6 +99,7 @@ impl fmt::Display for Rejection {
             Self::ModulesForbidden => MODULES_FORBIDDEN,
             Self::MonitorUsesKeys => "ERR Replica can't interact with the keyspace",
             Self::Loading => crate::error_reply::LOADING,
+            Self::Joining => "CLUSTERDOWN This node has not joined its cluster yet",
             Self::Quarantined => {
                 "LOADING this node may have forgotten what it acknowledged, and waits for the others (see INFO raft)"
             }

@@ -134,10 +134,11 @@ impl RaftStateMachine<Types> for StateMachineAdapter {
             let begun = LocalInstant::now();
             self.machine.get_mut().apply(batch.entries).await;
             self.progress.add_apply_time(LocalInstant::now() - begun);
+            self.progress.advance(log_id(&batch.last), batch.bytes as u64);
             if let Some((id, membership)) = batch.membership {
                 self.membership = StoredMembership::new(Some(id), membership);
+                self.progress.changed.notify_one();
             }
-            self.progress.advance(log_id(&batch.last), batch.bytes as u64);
             self.applied = Some(batch.last);
             batch.responders.into_iter().for_each(|responder| responder.send(()));
             if self.is_freeze_deferred && self.machine.get_mut().can_freeze() {

@@ -10,6 +10,7 @@ use raft::Clock;
 use resp::{ArgumentRanges, parse_stored};
 use shard::{Caller, CallerRules, Replica, SCRIPTS_FORMAT, USERS_FORMAT};
 
+use crate::client::credential::Credential;
 use crate::client::registry::Client;
 use crate::pubsub::Subscriptions;
 use crate::service::Service;
@@ -25,9 +26,9 @@ pub(crate) struct Login {
 }
 
 impl Login {
-    /// Creates the login state of a new connection. `is_early` is set if the node does not know its users yet.
-    pub(crate) fn new(users: &Users, version: u64, is_early: bool) -> Self {
-        Self { identity: Identity::first(users, version, is_early), is_cut_off: false, failure_delay: None }
+    /// Creates the login state of a new connection.
+    pub(crate) fn new(node: &Service, client: &Client) -> Self {
+        Self { identity: Identity::first(node, client), is_cut_off: false, failure_delay: None }
     }
 
     pub(crate) fn is_cut_off(&self) -> bool {
@@ -63,12 +64,12 @@ impl Login {
 
     /// Reloads the client's user if the ACL users have changed. Returns false if the user was deleted, or has lost the
     /// permission for one of the client's subscriptions. The connection then has to close.
-    pub(crate) fn renew_user(&mut self, node: &Service, subscriptions: &Subscriptions) -> bool {
-        self.identity.version == node.config.users_version() || self.look_up_user(node, subscriptions)
+    pub(crate) fn renew_user(&mut self, node: &Service, client: &Client, subscriptions: &Subscriptions) -> bool {
+        self.identity.version == node.config.users_version() || self.look_up_user(node, client, subscriptions)
     }
 
     #[cold]
-    fn look_up_user(&mut self, node: &Service, subscriptions: &Subscriptions) -> bool {
+    fn look_up_user(&mut self, node: &Service, client: &Client, subscriptions: &Subscriptions) -> bool {
         let (version, users) = users_now(node);
         let name = self.identity.user.name();
         let Some(user) = users.find(name) else {
@@ -77,35 +78,33 @@ impl Login {
         if !subscriptions.all(|to, name| user.may_subscribe(to, name)) {
             return false;
         }
-        if self.identity.early_password.as_ref().is_some_and(|password| !user.accepts(password)) {
-            return false;
-        }
-        self.identity.early_password.take_if(|_| node.control.is_loaded());
-        if self.identity.is_early {
-            self.identity.is_authenticated = users.needs_no_login();
-            self.identity.is_early = !node.control.is_loaded();
+        if let Some(caught_up) = node.config.users_at_catch_up(self.identity.version).filter(|_| self.is_early()) {
+            let summary = client.summary.lock();
+            if summary.is_refused_by(&caught_up) {
+                return false;
+            }
+            if let Some(Credential::None) = summary.early_credential {
+                self.identity.is_authenticated = caught_up.needs_no_login();
+            }
         }
         (self.identity.user, self.identity.version, self.identity.rules) = (Arc::clone(user), version, OnceCell::new());
         true
     }
 
-    /// Switches the session to this user.
-    pub(crate) fn become_user(&mut self, client: &Client, user: &Arc<User>, version: u64) {
-        client.summary.lock().user = user.name().to_vec();
-        self.identity = Identity {
-            user: Arc::clone(user),
-            version,
-            is_authenticated: true,
-            is_early: false,
-            early_password: None,
-            rules: OnceCell::new(),
-        };
+    /// Switches the session to this user. `early_credential` is set if the node's users are provisional.
+    pub(crate) fn become_user(
+        &mut self,
+        client: &Client,
+        user: &Arc<User>,
+        version: u64,
+        early_credential: Option<Credential>,
+    ) {
+        self.identity = Identity::publish(client, user, version, early_credential);
     }
 
-    /// Records the password of a login on a node that is still loading. Its users may be outdated, so the connection
-    /// closes if the shared users refuse that password.
-    pub(super) fn record_early_password(&mut self, password: &[u8]) {
-        self.identity.early_password = Some(password.into());
+    /// Whether the client connected or logged in while the node's users were provisional.
+    pub(crate) fn is_early(&self) -> bool {
+        self.identity.is_early
     }
 
     /// Switches the session to the user with this name, whom another session has authenticated. Returns false if this
@@ -117,15 +116,13 @@ impl Login {
         let (version, users) = users_now(node);
         let found = users.find(name).cloned();
         self.identity.is_authenticated = true;
-        found.iter().for_each(|user| self.become_user(client, user, version));
+        found.iter().for_each(|user| self.become_user(client, user, version, None));
         found.is_some()
     }
 
     /// Resets the session to the user `default`, as on a new connection.
     pub(crate) fn log_out(&mut self, node: &Service, client: &Client) {
-        let (version, users) = users_now(node);
-        self.identity = Identity::first(&users, version, false);
-        client.summary.lock().user = self.identity.user.name().to_vec();
+        self.identity = Identity::first(node, client);
     }
 
     /// The caller of the client's scripts. Only a run that `counts` is recorded.
@@ -161,20 +158,29 @@ struct Identity {
     version: u64,
     /// Whether the client has logged in, or needs no login.
     is_authenticated: bool,
-    /// The node did not know its users yet when the client connected.
+    /// See [`Login::is_early`].
     is_early: bool,
-    /// See [`Login::record_early_password`].
-    early_password: Option<Box<[u8]>>,
     /// The user's ACL rules, encoded for the log. They are encoded when the client runs its first script.
     rules: OnceCell<CallerRules>,
 }
 
 impl Identity {
     /// The identity with which every connection begins: the user `default`.
-    fn first(users: &Users, version: u64, is_early: bool) -> Self {
-        let user = Arc::clone(users.default_user());
-        let is_authenticated = users.needs_no_login();
-        Self { user, version, is_authenticated, is_early, early_password: None, rules: OnceCell::new() }
+    fn first(node: &Service, client: &Client) -> Self {
+        // Ask BEFORE the users are read. The proxy vouches for the client of a backend connection.
+        let is_early = node.control.has_provisional_users() && !client.is_backend();
+        let (version, users) = users_now(node);
+        let identity = Self::publish(client, users.default_user(), version, is_early.then_some(Credential::None));
+        Self { is_authenticated: users.needs_no_login(), ..identity }
+    }
+
+    /// Creates the identity of a client that has logged in, and shows it to other threads.
+    fn publish(client: &Client, user: &Arc<User>, version: u64, early_credential: Option<Credential>) -> Self {
+        let is_early = early_credential.is_some();
+        let mut summary = client.summary.lock();
+        summary.user = user.name().to_vec();
+        summary.early_credential = early_credential;
+        Self { user: Arc::clone(user), version, is_authenticated: true, is_early, rules: OnceCell::new() }
     }
 }
 
@@ -182,7 +188,7 @@ impl Session {
     /// Reloads the client's user if the ACL users have changed. Returns false if the user was deleted, or has lost the
     /// permission for one of the client's subscriptions. The connection then has to close.
     pub(crate) fn renew_user(&mut self) -> bool {
-        self.login.renew_user(&self.node, &self.subscriptions)
+        self.login.renew_user(&self.node, &self.client, &self.subscriptions)
     }
 }
 

@@ -1,12 +1,13 @@
 //! Checks passwords and the user's permissions, and records refusals.
 
-use acl::{Asker, LogReason, Refusal};
+use acl::{Asker, LogReason, PasswordHash, Refusal};
 use commands::{Flags, Handler, NodeCommand, Spec};
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Reply};
 
 use super::login::{Login, users_now};
 use crate::auth::acl_log::{DeniedCall, RefusedClient};
+use crate::client::credential::Credential;
 use crate::session::Session;
 use crate::session::record::audit::audit_login;
 use crate::session::rejection::Rejection;
@@ -23,16 +24,13 @@ impl Session {
     /// Logs the client in, if name and password are right. `command` is the name of the command, as it was sent.
     pub(crate) fn log_in(&mut self, user: &[u8], password: &[u8], command: &[u8]) -> bool {
         // Ask BEFORE the users are read, which may be replaced meanwhile.
-        let is_early = !self.node.control.is_loaded();
+        let early = self.node.control.has_provisional_users().then(|| Credential::Password(PasswordHash::of(password)));
         let (version, users) = users_now(&self.node);
         let of_job = || self.node.auth.job_logins.find(user, self.node.clock.monotonic_ns());
         let found = users.log_in(user, password).cloned().or_else(|| of_job().filter(|job| job.accepts(password)));
         match &found {
-            Some(user) => self.login.become_user(&self.client, user, version),
+            Some(user) => self.login.become_user(&self.client, user, version, early),
             None => self.record_failed_login(user, LogReason::Login, command, asker_of(&self.multi)),
-        }
-        if is_early && found.is_some() {
-            self.login.record_early_password(password);
         }
         audit_login(&self.node, &self.client, user, "password", found.is_some());
         if found.is_none() {
@@ -44,11 +42,11 @@ impl Session {
     /// Logs the client in by its TLS certificate, without a password. `names` are the user names in the certificate;
     /// the first one that exists and is enabled is used.
     pub(crate) fn log_in_certified(&mut self, names: &[String]) {
+        let early = self.node.control.has_provisional_users().then_some(Credential::Certificate);
         let (version, users) = users_now(&self.node);
-        let mut known = names.iter().filter_map(|name| users.find(name.as_bytes()));
-        match (known.find(|user| user.is_on()), names.last()) {
+        match (users.log_in_certified(names), names.last()) {
             (Some(user), _) => {
-                self.login.become_user(&self.client, user, version);
+                self.login.become_user(&self.client, user, version, early);
                 audit_login(&self.node, &self.client, user.name(), "certificate", true);
             }
             (None, Some(name)) => {

@@ -144,10 +144,6 @@ pub(crate) async fn change_users(
     proxy: &ProxyState,
     change: &UserChange,
 ) -> Result<Done, ErrorLine> {
-    // The users of the cluster would replace the change.
-    if node.control.awaits_initial_members() {
-        return Err("CLUSTERDOWN This node has not joined its initial-members yet, so it cannot change users".into());
-    }
     let next = |users: &Users| match made_by_other_node(node, proxy, change, users) {
         Some(made) => Ok(made),
         None => change.apply(users, &node.config.current()),

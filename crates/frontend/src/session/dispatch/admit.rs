@@ -5,7 +5,7 @@ use resp::Arguments;
 use shard::exec_abort;
 
 use super::http::{is_http, warn_of_http};
-use super::startup::{master_elsewhere, waits_for_modules, waits_for_start};
+use super::startup::{master_elsewhere, needs_cluster, wait_for_join, waits_for_modules, waits_for_start};
 use crate::client::registry::Client;
 use crate::service::Service;
 use crate::session::auth::login::Login;
@@ -38,15 +38,20 @@ impl Session {
                 return Err(Stop::Wait(Next::Start));
             }
             self.context.set_open_databases(self.node.config.current().database_count());
-            if !self.renew_user() {
-                return Err(Stop::Wait(Next::Abort));
-            }
+        }
+        // Ask BEFORE the user is renewed, because the shared users arrive first.
+        let is_joining = self.node.control.is_joining();
+        if self.login.is_early() && !self.renew_user() {
+            return Err(Stop::Wait(Next::Abort));
         }
         check_authenticated(&self.login, spec)?;
         self.check_enabled(spec)?;
         match self.node.control.superseded_by() {
             Some(rival) => self.check_superseded(spec, rival)?,
             None => self.check_loaded(spec, arguments)?,
+        }
+        if is_joining && needs_cluster(&self.node, &self.client, &self.proxy, spec, arguments) {
+            return Err(wait_for_join(&self.node, &mut self.routing));
         }
         if !may_join_shard(&self.login, spec, arguments) {
             self.user_refusal(spec, arguments, exchange.must_wait()).map_or(Ok(()), Err)?;

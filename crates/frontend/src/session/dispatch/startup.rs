@@ -4,19 +4,24 @@
 //! as a failure. So the node holds their commands until it knows the cluster, and then redirects them to the master.
 //! The commands of a proxy client wait too, with or without a cluster, and are then forwarded.
 //!
+//! A cluster node that has not joined yet holds the commands that need the cluster's users, or that the join would undo.
+//!
 //! A server that may have lost its directory holds the commands on data until its replicas could have superseded it.
 
 use std::time::Duration;
 
-use commands::{ClusterCommand, Handler, Spec};
+use commands::{AclCommand, ClusterCommand, Handler, NodeCommand, Spec};
 use raft::Clock;
 use resp::Arguments;
 
 use crate::client::registry::Client;
 use crate::service::Service;
-use crate::session::command_kind::is_on_data;
+use crate::session::Next;
+use crate::session::command_kind::{changes_functions, is_on_data};
 use crate::session::proxy::ProxyState;
+use crate::session::rejection::{Rejection, Stop};
 use crate::session::routing::Routing;
+use crate::session::server::config::sets_shared_directive;
 
 /// Commands are held only during this time after the start of the process.
 const HELD_WITHIN_MS: u64 = 5000;
@@ -59,6 +64,33 @@ pub(super) fn waits_for_modules(node: &Service, client: &Client, routing: &mut R
     match proxy.is_proxy_client() {
         true => is_within_proxy_timeout(node, routing),
         false => node.control.cluster().is_some() && !client.is_backend() && has_just_started(node),
+    }
+}
+
+/// Whether other nodes would run a command for this client, or it changes what all nodes share.
+pub(super) fn needs_cluster(
+    node: &Service,
+    client: &Client,
+    proxy: &ProxyState,
+    spec: &Spec,
+    arguments: Arguments<'_>,
+) -> bool {
+    use AclCommand::{DeleteUser, Load, SetUser};
+    use NodeCommand::{Acl, ConfigSet, IndexChange, ModuleChange};
+    match spec.handler {
+        Handler::Node(Acl(SetUser | DeleteUser | Load) | ModuleChange | IndexChange) => true,
+        Handler::Node(ConfigSet) => proxy.is_proxy_client() && sets_shared_directive(node, client, arguments),
+        _ if changes_functions(spec) || spec.is_query() => !client.is_backend(),
+        _ => proxy.is_proxy_client() && (is_on_data(spec) || spec.fans_out()),
+    }
+}
+
+/// Holds a command until the node has joined its cluster, and rejects it after `proxy-timeout`.
+pub(super) fn wait_for_join(node: &Service, routing: &mut Routing) -> Stop {
+    match is_within_proxy_timeout(node, routing) {
+        true => Stop::Wait(Next::Start),
+        false if node.control.is_loaded() => Rejection::Joining.into(),
+        false => Rejection::Loading.into(),
     }
 }
 

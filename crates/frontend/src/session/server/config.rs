@@ -59,6 +59,12 @@ impl ConfigChange {
     }
 }
 
+/// Whether a proxy client's CONFIG SET is valid, and applies to all nodes.
+pub(crate) fn sets_shared_directive(node: &Service, client: &Client, arguments: Arguments<'_>) -> bool {
+    let plan = pairs_of(arguments).ok().and_then(|pairs| node.config.plan_for_proxy(&pairs, client.is_local()).ok());
+    plan.is_some_and(|plan| !plan.shared.is_empty())
+}
+
 pub(crate) fn config_get(node: &Service, is_proxy_client: bool, arguments: Arguments<'_>, reply: &mut Reply) {
     let patterns: Vec<&[u8]> = arguments.iter().skip(2).collect();
     let found = if is_proxy_client { node.config.show_to_proxy(&patterns) } else { node.config.get(&patterns) };
