@@ -259,6 +259,7 @@ fn a_rewritten_requirepass_outlasts_the_password_that_the_aclfile_has_saved() {
     for _ in 0..2 {
         restart(&mut server, "new");
         assert!(!logs_in(&server, "old"));
+        run_all(&server, &["AUTH new", "ACL SETUSER default"]);
     }
 }
 
@@ -281,6 +282,8 @@ fn cluster_closed_by(line: &str) -> Nodes {
     let mut nodes = Nodes::create_with(3, 0, &["cluster-secret secret", "# login"]);
     nodes.list.iter().for_each(|node| edit(node, "# login", line));
     nodes.list.iter_mut().for_each(|node| restart(node, "pw"));
+    // The reply comes once the node has shared and saved its edit.
+    nodes.list.iter().for_each(|node| run_all(node, &["AUTH pw", "ACL SETUSER default"]));
     nodes
 }
 

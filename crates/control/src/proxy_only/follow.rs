@@ -186,7 +186,10 @@ impl Follower {
         self.fetchers.borrow_mut().follow(cluster, &table.members);
         self.upstream.set_table(table);
         // Serve clients only AFTER the users apply.
-        self.node.process.lifecycle.set_loaded();
+        if !self.node.is_loaded() {
+            self.node.config.record_catch_up();
+            self.node.process.lifecycle.set_loaded();
+        }
     }
 }
 
