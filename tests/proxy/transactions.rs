@@ -217,6 +217,14 @@ fn a_refused_transaction_changes_nothing(nodes: &Nodes, client: &mut Client) {
     wait_for("a full shard", || client.run("SET {b} 1").is_error("OOM ").then_some(()));
     assert!(client.run("MSET {a} 2 {b} 2 {c} 2").is_error("OOM "));
     assert!(exec(client, &["INCR {a}", "INCR {b}"]).contains("OOM "));
+    let [one, two] = [b"return(1)", b"return(2)"].map(|body| client.call(&[b"SCRIPT", b"LOAD", body]).text());
+    check(client, &["SCRIPT FLUSH => OK".to_owned(), format!("SCRIPT LOAD return(1) => {one}")]);
+    assert!(exec(client, &["SCRIPT FLUSH", "SCRIPT LOAD return(2)", "INCR {a}", "INCR {b}"]).contains("OOM "));
+    check(client, &[format!("SCRIPT EXISTS {one} {two} => [1 0]")]);
+    let (old, new) = (format!("EVALSHA {one} 0"), format!("EVALSHA {two} 0"));
+    let replies = exec(client, &[&old, "SCRIPT FLUSH", "SCRIPT LOAD return(2)", "MGET {a} {c}", &old, &new]);
+    assert_eq!(replies, format!("[1 OK {two} [1 (nil)] -NOSCRIPT No matching script. 2]"));
+    check(client, &[format!("SCRIPT EXISTS {one} {two} => [0 1]")]);
     check(client, &["RENAME {a} {b} => OK", "RENAME {b} {a} => OK"]);
     check(full, &["CONFIG SET maxmemory 0 => OK"]);
     check(client, &["MGET {a} {c} => [1 (nil)]"]);

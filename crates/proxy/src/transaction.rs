@@ -18,6 +18,7 @@ mod execute;
 mod moves;
 pub mod recovery;
 mod script;
+mod script_cache;
 pub(crate) mod sender;
 mod split;
 pub mod step;

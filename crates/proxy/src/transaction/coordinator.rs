@@ -146,7 +146,12 @@ impl<'a> Coordinator<'a> {
             Ok(reply)
         }
         .await;
-        let Executor { attempt, results, .. } = executor;
+        let Executor { mut attempt, results, scripts } = executor;
+        let cache_changes = std::mem::take(&mut scripts.cache_changes);
+        let result = match result {
+            Ok(reply) => Ok(cache_changes.apply(&mut attempt, reply).await),
+            stopped => stopped,
+        };
         for mut script in results.into_iter().filter(|_| result.is_ok()) {
             script.report(&attempt.sender.node.stats);
             self.published.append(&mut script.published);

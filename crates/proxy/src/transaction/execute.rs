@@ -9,7 +9,7 @@ use super::attempt::Attempt;
 use super::command::{Command, each_command, encode};
 use super::script::{self, Scripts};
 use super::strategy::{execute_on_data, only_shard};
-use super::{Stop, TOO_MANY_REPLY_BYTES, Work, streams};
+use super::{Stop, TOO_MANY_REPLY_BYTES, Work, script_cache, streams};
 
 /// An attempt, with what its scripts need.
 pub(super) struct Executor<'t, 'a> {
@@ -58,6 +58,14 @@ impl Executor<'_, '_> {
                     continue;
                 }
                 Handler::Session(_) => continue,
+                Handler::Script(command) if !command.is_run() => {
+                    replies.extend(self.attempt.run(std::mem::take(&mut pending)).await?);
+                    let memory_bytes_max = self.attempt.sender.node.control.home().shard.script_memory_bytes();
+                    self.scripts.cache_changes.add(replies.len(), command, arguments, memory_bytes_max);
+                    // The real reply replaces this one after the commit.
+                    replies.push(encode(&template, resp::Reply::ok));
+                    continue;
+                }
                 Handler::Script(_) => None,
                 _ => only_shard(&self.attempt, Command { operation: &operation, spec, arguments })?,
             };
@@ -100,7 +108,7 @@ impl Executor<'_, '_> {
                 )
                 .await
             }
-            Handler::Script(_) => self.scripts.manage(&mut self.attempt, operation).await,
+            Handler::Script(_) => script_cache::run_everywhere(&mut self.attempt, &operation.raw).await,
             _ => execute_on_data(&mut self.attempt, Command { operation, spec, arguments }).await,
         }
     }

@@ -21,6 +21,7 @@ use super::Stop;
 use super::attempt::Attempt;
 use super::command::{Command, encode};
 use super::moves::bulks_of;
+use super::script_cache::CacheChanges;
 use super::sender::bulk_of;
 use super::step::Step;
 use super::strategy::execute_on_data;
@@ -52,6 +53,8 @@ pub(super) struct Scripts {
     functions: Option<Functions>,
     /// A script has needed more than its share of the memory for scripts.
     is_large: bool,
+    /// Of the current attempt.
+    pub(super) cache_changes: CacheChanges,
 }
 
 /// A script, or the error reply.
@@ -59,21 +62,14 @@ type Found = Result<ResolvedScript, ErrorLine>;
 
 impl Scripts {
     pub(super) fn new(client: u64, caller: Caller) -> Self {
-        Self { client, caller, bodies: BTreeMap::new(), functions: None, is_large: false }
-    }
-
-    /// Runs SCRIPT LOAD or SCRIPT FLUSH on all shards. The script cache is not a part of the transaction.
-    pub(super) async fn manage(&mut self, attempt: &mut Attempt<'_, '_>, operation: &Operation) -> Result<Bytes, Stop> {
-        self.bodies.clear();
-        let commands = attempt.shard_map.shards().into_iter().map(|shard| (shard, operation.raw.clone())).collect();
-        let mut reply = Bytes::new();
-        for (_, answer) in attempt.sender.send_commands(commands).await {
-            reply = match answer {
-                Err(Stop::Refused(error)) => return Ok(error),
-                answer => answer?,
-            };
+        Self {
+            client,
+            caller,
+            bodies: BTreeMap::new(),
+            functions: None,
+            is_large: false,
+            cache_changes: CacheChanges::default(),
         }
-        Ok(reply)
     }
 
     async fn find(
@@ -101,7 +97,11 @@ impl Scripts {
             ScriptName::Hash => (shard::parse_hash(call.name), None),
         };
         let Some(hash) = hash else { return Ok(Err(NO_SCRIPT.into())) };
+        if let Some(body) = self.cache_changes.loaded(&hash) {
+            return Ok(ResolvedScript::script(hash, body.clone()));
+        }
         let body = match self.bodies.get(&hash) {
+            _ if sent.is_none() && self.cache_changes.is_flushed() => Err(NO_SCRIPT.into()),
             Some(body) => Ok(body.clone()),
             None => find_body(attempt, home, hash, sent).await?,
         };
