@@ -98,6 +98,45 @@ fn a_new_master_keeps_the_settings_of_a_shard_without_keys() {
 }
 
 #[test]
+fn a_file_that_is_rolled_back_after_a_rewrite_applies_again() {
+    let mut nodes = Nodes::create_with(3, 0, &["maxmemory 1000000", "timeout 100", &format!("proxy-port {FREE_PORT}")]);
+    let files: Vec<_> = nodes.list.iter().map(|node| node.directory().join(FILE)).collect();
+    let texts: Vec<_> = files.iter().map(|file| std::fs::read(file).expect("it is the test's")).collect();
+    for line in ["SET a 1", "SET b 1", "SET c 1", "CONFIG SET maxmemory 2000000 timeout 200", "CONFIG REWRITE"] {
+        wait_for(line, || (Client::connect(nodes.proxy_port(0)).run(line) == Value::ok()).then_some(()));
+    }
+    for ((node, file), text) in nodes.list.iter_mut().zip(&files).zip(texts) {
+        node.kill();
+        std::fs::write(file, text).expect("it is the test's");
+        node.restart();
+    }
+    for node in &nodes.list {
+        let values = || {
+            ["maxmemory", "timeout"].map(|name| node.client().run(&format!("CONFIG GET {name}")).elements()[1].text())
+        };
+        wait_for("the former values", || (values() == ["1000000", "100"]).then_some(()));
+    }
+}
+
+#[test]
+fn a_flag_that_overrides_the_rewritten_file_is_no_edit() {
+    let mut trio = Trio::start(&["--maxmemory", "5000000"]);
+    let node = &mut trio.nodes[0];
+    node.kill();
+    std::fs::write(node.directory().join(FILE), "").expect("it is the test's");
+    node.restart();
+    for line in ["CONFIG SET maxmemory 9000000", "CONFIG REWRITE"] {
+        wait_for(line, || (node.client().run(line) == Value::ok()).then_some(()));
+    }
+    node.kill();
+    let kept_count = node.process().output().matches("keeps maxmemory 9000000").count();
+    node.restart();
+    wait_for("a warning", || {
+        (node.process().output().matches("keeps maxmemory 9000000").count() > kept_count).then_some(())
+    });
+}
+
+#[test]
 fn an_edit_on_one_replicated_server_reaches_the_shard() {
     let mut trio = Trio::start(&["--maxmemory", "5000000"]);
     let leader = trio.leader();

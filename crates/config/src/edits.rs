@@ -2,13 +2,14 @@
 //! replace the values that its shard or all nodes have stored, so a restart does not undo a `CONFIG SET`.
 //!
 //! The file [`RECORD`] in `dir` has the line [`HEAD`], and then lines of a name and a value: those of the last start,
-//! followed by those that `CONFIG REWRITE` has written or a command has superseded. All count as unchanged, because
-//! a flag may override the file. A node without the record, such as a new or upgraded one, has no edits.
+//! followed by those that a command has superseded. All count as unchanged. `CONFIG REWRITE` replaces the lines of each
+//! directive, unless a flag or another file overrides what it has written. A node without the record, such as a new or upgraded one, has no edits.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 use shard::ShardSettings;
 
@@ -17,7 +18,7 @@ use crate::params::{DirectiveScope, Param, params};
 use crate::{Config, Settings, records};
 
 /// The kernel dates files by a coarse clock, which is at most this far behind.
-pub const FILE_CLOCK_LAG_MS: u64 = 10;
+const FILE_CLOCK_LAG_MS: u64 = 10;
 
 const RECORD: &str = "configured-settings";
 const HEAD: &str = "# Cairn configured settings 1\n";
@@ -40,6 +41,10 @@ fn lines_of(settings: &Settings) -> Vec<String> {
 
 fn line_of((name, value): &Pair) -> String {
     format!("{name} {}\n", value.escape_default())
+}
+
+fn name_of(line: &str) -> &str {
+    line.split_once(' ').map_or(line, |(name, _)| name)
 }
 
 impl Config {
@@ -72,7 +77,7 @@ impl Config {
             self.shared.edited_ms.get_or_init(|| file_ms + FILE_CLOCK_LAG_MS);
         }
         // A directive that is new in this release is no edit.
-        let is_known = |name: &str| recorded.iter().any(|line| line.split(' ').next() == Some(name));
+        let is_known = |name: &str| recorded.iter().any(|line| name_of(line) == name);
         let is_edit = |pair: &Pair| is_known(pair.0) && !recorded.contains(&line_of(pair));
         self.load_shared_values(
             shared_pairs(&self.shared.initial).filter(is_edit).collect(),
@@ -94,8 +99,11 @@ impl Config {
         let recorded = self.read_settings_record().unwrap_or_default();
         let is_edited = |param: &&Param| {
             param.scope != DirectiveScope::Cluster
-                && [&current, &self.shared.initial].iter().all(|known| param.value(known) != param.value(next))
-                && !recorded.contains(&line_of(&(param.name, param.text(next))))
+                && param.value(&current) != param.value(next)
+                && match recorded.iter().any(|line| name_of(line) == param.name) {
+                    true => !recorded.contains(&line_of(&(param.name, param.text(next)))),
+                    false => param.value(&self.shared.initial) != param.value(next),
+                }
         };
         let renames = (next.renames.to_bytes() != current.renames.to_bytes()).then_some("rename-command");
         params().filter(is_edited).map(|param| param.name).chain(renames).collect()
@@ -108,29 +116,43 @@ impl Config {
         self.shared.shard_edits.lock().clear();
     }
 
-    /// Records the settings that CONFIG REWRITE has written, if the node keeps a record.
+    /// Registers the function that reads the settings of the next start, as far as they can be known.
+    pub fn read_next_start_with(&self, read: fn(&Self) -> Option<Settings>) {
+        self.shared.read_next_start.get_or_init(|| read);
+    }
+
+    fn next_start(&self) -> Option<Settings> {
+        self.shared.read_next_start.get()?(self)
+    }
+
+    /// Records the settings that CONFIG REWRITE has written, if the node keeps a record. The caller holds `recording`.
     pub(crate) fn record_rewritten_settings(&self, written: &Settings) {
-        let _recording = self.shared.recording.lock();
-        let Some(mut lines) = self.read_settings_record() else { return };
-        let written = lines_of(written);
-        lines.truncate(written.len());
-        self.write_settings_record(&[lines, written].concat());
+        let Some(recorded) = self.read_settings_record() else { return };
+        let next = self.next_start().as_ref().map(lines_of).unwrap_or_default();
+        let mut lines = Vec::new();
+        for line in lines_of(written) {
+            if !next.contains(&line) {
+                lines.extend(recorded.iter().find(|first| name_of(first) == name_of(&line)).cloned());
+            }
+            lines.push(line);
+        }
+        self.write_settings_record(&lines);
     }
 
     /// Keeps the next start from undoing a change of the settings. For each directive that differs from `before` or is
-    /// among `set`, records its line in `files` if that line has the old or the new value. If the files `are_older` than
-    /// the change, records the line whatever its value.
-    pub fn record_superseded_edits(
-        &self,
-        files: &Settings,
-        are_older: bool,
-        before: &Settings,
-        set: &BTreeSet<String>,
-    ) {
+    /// among `set`, records its line in the files if that line has the old or the new value. If the file is older than
+    /// `changed_ms`, records the line whatever its value.
+    pub fn record_superseded_edits(&self, changed_ms: u64, before: &Settings, set: &BTreeSet<String>) {
+        // Lock BEFORE the files are read. Otherwise this could record the lines that CONFIG REWRITE has just replaced.
         let _recording = self.shared.recording.lock();
+        // The status reports a file that does not load.
+        let Some(files) = &self.next_start() else { return };
+        let modified_at = self.file().and_then(|file| file.metadata().ok()?.modified().ok());
+        let changed_at = UNIX_EPOCH + Duration::from_millis(changed_ms.saturating_sub(FILE_CLOCK_LAG_MS));
+        let are_older = modified_at.is_some_and(|modified_at| modified_at < changed_at);
         let Some(mut recorded) = self.read_settings_record() else { return };
         for ((line, had), has) in lines_of(files).into_iter().zip(lines_of(before)).zip(lines_of(&self.current())) {
-            let is_set = had != has || line.split(' ').next().is_some_and(|name| set.contains(name));
+            let is_set = had != has || set.contains(name_of(&line));
             if is_set && (are_older || line == had || line == has) && !recorded.contains(&line) {
                 recorded.push(line);
             }

@@ -60,7 +60,6 @@ pub use directives::listeners::Listener;
 pub use directives::percentiles::Percentile;
 pub use directives::replication::{PipelineOrder, ReplicationSettings};
 pub use directives::tls::{CertificateUser, ClientCertificate, Tls};
-pub use edits::FILE_CLOCK_LAG_MS;
 pub use files::{Disk, Files};
 pub use load::{Invocation, LoadError, Loaded, load, load_with};
 pub use params::{DirectiveScope, Form, Mutable, Param, ParamKind, is_secret, param, params};
@@ -109,6 +108,8 @@ struct Shared {
     edited_ms: OnceLock<u64>,
     /// Held while the record of `edits.rs` changes.
     recording: Mutex<()>,
+    /// See [`Config::read_next_start_with`].
+    read_next_start: OnceLock<fn(&Config) -> Option<Settings>>,
     values: shared_values::SharedValues,
     /// On a proxy-only node: the values of a member, for CONFIG GET.
     member_settings: Mutex<Vec<(String, String)>>,
@@ -185,6 +186,7 @@ impl Config {
                 shard_edits: Mutex::default(),
                 edited_ms: OnceLock::new(),
                 recording: Mutex::default(),
+                read_next_start: OnceLock::new(),
                 values: shared_values::SharedValues::default(),
                 member_settings,
             }),
@@ -249,8 +251,10 @@ impl Config {
     pub fn rewrite_file(&self) -> Result<(), ConfigError> {
         let file = self.file().ok_or(ConfigError::NoFile)?;
         let settings = Settings { users: Users::clone(&self.users()), ..Settings::clone(&self.current()) };
+        let recording = self.shared.recording.lock();
         rewrite::rewrite_file(file, &settings).map_err(|error| ConfigError::NotRewritten(error.to_string()))?;
         self.record_rewritten_settings(&settings);
+        drop(recording);
         self.override_shared_values(&settings);
         self.record_written_requirepass(&settings);
         if settings.aclfile.is_empty() {

@@ -1,9 +1,9 @@
 //! Gives the shard of a node the directives that an operator has changed in the node's configuration.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use node::Node;
-use node::config::{Config, FILE_CLOCK_LAG_MS, ShardSettings};
+use node::config::{Config, ShardSettings};
 use raft::Clock as _;
 use tokio::sync::watch;
 
@@ -44,17 +44,12 @@ pub(crate) async fn keep_recording(node: &Node, config: &Config) {
     let mut before = config.current();
     drop(config.take_adopted_names());
     while changes.changed().await.is_ok() {
-        let changed_at = UNIX_EPOCH + Duration::from_millis(*changes.borrow_and_update());
+        let changed_ms = *changes.borrow_and_update();
         let set = config.take_adopted_names();
         let now = config.current();
-        // A single server applies its whole file at each start. The status reports a file that does not load.
-        if !node.stands_alone()
-            && let Ok(Some(files)) = crate::next_start::read(config)
-        {
-            let modified_at = config.file().and_then(|file| file.metadata().ok()?.modified().ok());
-            let are_older = modified_at
-                .is_some_and(|modified_at| modified_at + Duration::from_millis(FILE_CLOCK_LAG_MS) < changed_at);
-            config.record_superseded_edits(&files, are_older, &before, &set);
+        // A single server applies its whole file at each start.
+        if !node.stands_alone() {
+            config.record_superseded_edits(changed_ms, &before, &set);
         }
         before = now;
     }

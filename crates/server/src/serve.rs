@@ -222,6 +222,7 @@ async fn start_node(
     let opened = platform::open(&settings.dir, store_options)?;
     let left_at = sole_voter::at_start(&settings, &opened).await?;
     saved_users::load(config, &opened).await;
+    config.read_next_start_with(|config| crate::next_start::read(config).ok()?);
     config.find_edits(raft::Clock::wall_ms(&crate::process::clock::SystemClock));
     let discarded_ms = discarded_data::read(&settings.dir)?;
     let (node, store) = platform::start(config, member_index, None, opened, tls, audit.trail())?;
