@@ -249,3 +249,43 @@ fn keys_that_expire_at_once_are_removed_without_a_write() {
     // There are no more writes, so only ticks remove the expired keys.
     wait_for("the last key to expire", || (client.run("DBSIZE") == Value::Integer(0)).then_some(()));
 }
+
+#[test]
+fn an_lrm_policy_evicts_by_the_last_write_however_often_a_key_is_read() {
+    const KEYS: u64 = 2000;
+    let trio = Trio::start(&["--maxmemory-policy", "allkeys-lrm", "--maxmemory-samples", "20"]);
+    let server = &trio.nodes[trio.leader()];
+    wait_for("the policy", || (server.info("maxmemory_policy") == "allkeys-lrm").then_some(()));
+    let mut client = server.client();
+    let command = |name: &'static str, rest: &'static [&'static str]| {
+        move |number: u64| {
+            [name, &format!("key:{number}")].iter().chain(rest).map(ToString::to_string).collect::<Vec<_>>()
+        }
+    };
+    pipeline(&mut client, 0..2 * KEYS, command("RPUSH", &["element"]));
+    wait_for("idle keys", || (client.run("OBJECT IDLETIME key:0") != Value::Integer(0)).then_some(()));
+    pipeline(&mut client, 0..KEYS, command("LSET", &["0", "changed"]));
+    pipeline(&mut client, KEYS..2 * KEYS, command("LLEN", &[]));
+    let limit = number(server, "used_memory_dataset") * 3 / 4;
+    assert_eq!(client.run(&format!("CONFIG SET maxmemory {limit}")), Value::ok());
+    wait_for("evictions", || (number(server, "evicted_keys") > KEYS / 4).then_some(()));
+    let mut missing = |keys| {
+        pipeline(&mut client, keys, command("EXISTS", &[]))
+            .into_iter()
+            .filter(|reply| *reply == Value::Integer(0))
+            .count()
+    };
+    let (written, read) = (missing(0..KEYS), missing(KEYS..2 * KEYS));
+    assert!(read > 10 * written, "{written} written and {read} read keys were evicted");
+}
+
+#[test]
+fn an_lrm_policy_is_refused_while_an_earlier_version_may_read_the_log() {
+    let server = Server::start(&["--hold-formats", "0.3.0"]);
+    assert!(server.client().run("CONFIG SET maxmemory-policy volatile-lrm").text().contains("hold-formats"));
+    assert_eq!(server.info("maxmemory_policy"), "noeviction");
+    assert_eq!(server.client().run("CONFIG SET hold-formats no"), Value::ok());
+    wait_for("the policy", || {
+        (server.client().run("CONFIG SET maxmemory-policy volatile-lrm") == Value::ok()).then_some(())
+    });
+}

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::harness::server::{CAIRN, Process, UNDER_FILE_LIMIT, free_port};
-use crate::harness::{Directory, Server, Value, wait_for};
+use crate::harness::{Client, Directory, Server, Value, wait_for};
 
 #[test]
 fn a_server_says_hello_and_when_it_is_ready() {
@@ -24,7 +24,7 @@ fn a_server_says_hello_and_when_it_is_ready() {
 fn info_is_true_and_what_tools_read_is_there() {
     let server = Server::start(&[]);
     for (field, expected) in [
-        ("redis_version", "7.2.4"),
+        ("redis_version", "8.2.3"),
         ("server_name", "cairn"),
         ("redis_mode", "standalone"),
         ("cluster_enabled", "0"),
@@ -169,4 +169,23 @@ fn a_snapshot_does_not_go_to_the_old_path_of_a_moved_directory() {
     std::fs::rename(&moved, &data).expect("nothing has taken its place");
     server.restart();
     assert_eq!(server.client().run("GET a"), Value::bulk("1"));
+}
+
+#[test]
+fn one_version_of_redis_is_reported_everywhere() {
+    for (flags, version, number) in
+        [(&[][..], "8.2.3", 0x08_02_03), (&["--redis-version", "7.2.4"], "7.2.4", 0x07_02_04)]
+    {
+        let sentinel_port = free_port();
+        let server = Server::start(&[flags, &["--sentinel-port", &sentinel_port.to_string()]].concat());
+        for mut client in [server.client(), Client::connect(sentinel_port)] {
+            assert_eq!(client.run("HELLO").elements()[3].text(), version);
+            assert!(client.run("INFO server").text().contains(&format!("redis_version:{version}\r")));
+        }
+        let script = b"return {redis.REDIS_VERSION, server.REDIS_VERSION_NUM}";
+        assert_eq!(
+            server.client().call(&[b"EVAL", script, b"0"]).elements(),
+            [Value::bulk(version), Value::Integer(number)]
+        );
+    }
 }

@@ -160,7 +160,7 @@ def connection(r):
     assert listed[mine]["lib-name"].startswith("redis-py"), listed[mine]
     assert r.client_info()["id"] == mine
     info = r.info("server")
-    assert info["redis_version"] == "7.2.4" and info["server_name"] == "cairn"
+    assert info["redis_version"] == "8.2.3" and info["server_name"] == "cairn"
     assert r.info("memory")["used_memory"] > 0
     assert r.config_get("maxclients") and r.config_set("maxclients", 5000)
     assert r.config_get("maxclients") == {"maxclients": "5000"}

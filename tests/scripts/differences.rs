@@ -12,6 +12,7 @@ const LINES: &[(&str, &str)] = &[
     ("return 0b101", "Luau's own syntax runs"),
     (";return 1", "dialect V1 accepts it, so it runs"),
     ("EVAL @locals 0", "Luau does not count constants among the 200 local variables"),
+    ("return {redis.REDIS_VERSION,", "Valkey reports the version from which it was forked"),
     ("SCRIPT HELP", "there is no debugger"),
     ("FUNCTION HELP", "the lines are made from the command table"),
     ("FCALL late 0", "the error says what is wrong, instead of that a field is missing"),

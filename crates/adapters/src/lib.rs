@@ -27,4 +27,4 @@ pub use cluster::adapter::{ClusterAdapter, Link, PreferredEndpoint, Settings, Tr
 pub use cluster::redirect::{DOWN_FOR_WRITES, TRY_AGAIN};
 pub use cluster::reports::{LinkRow, NodeFacts, SlotStats, Traffic, write_links};
 pub use cluster::{Action, Answer, FailoverMode, MigrationReply, MigrationRequest, disabled, refusal_line, unready};
-pub use commands::{CLUSTER_DOWN as DOWN, CROSS_SLOT, NOT_SERVED, REDIS_VERSION};
+pub use commands::{CLUSTER_DOWN as DOWN, CROSS_SLOT, NOT_SERVED};

@@ -142,6 +142,5 @@ pub use table::{
 };
 pub use time::write_time;
 
-/// The Redis version that the server reports. Clients choose their behaviour by it: for versions >= 8.4, tools expect
-/// another kind of slot migration.
-pub const REDIS_VERSION: &str = "7.2.4";
+/// The default of `redis-version`. From 8.4 on, tools expect another kind of slot migration.
+pub const REDIS_VERSION: &str = "8.2.3";

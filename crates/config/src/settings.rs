@@ -219,6 +219,8 @@ pub struct Settings {
     pub cluster_announce_human_nodename: String,
     /// The availability zone that the node is in; empty: none is named.
     pub availability_zone: String,
+    /// The version of Redis that the server reports.
+    pub redis_version: String,
     /// The machine that the node runs on; empty: none is named.
     pub cairn_host: String,
     /// `cluster-config-file`. This field and the next five have no effect; CONFIG GET only shows them.
@@ -497,6 +499,9 @@ impl Settings {
         ports::check(self)?;
         ports::check_proxy_for(self)?;
         audit::check(self)?;
+        if self.shard.maxmemory_policy.is_lrm() && self.hold_formats != HoldFormats::No {
+            return Err(("maxmemory-policy", "the version that hold-formats names has no LRM policies".to_owned()));
+        }
         if self.cluster_replication_factor.is_multiple_of(2) {
             return Err(("cluster-replication-factor", "argument must be odd".to_owned()));
         }

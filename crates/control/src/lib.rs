@@ -95,7 +95,9 @@ pub use propagation::feed::{keep_feed_alive, trusts_feed};
 pub use propagation::functions::{all_read_entries_of, change_functions, current_functions, functions_are_everywhere};
 pub use propagation::modules::{loaded_modules, modules_are_everywhere};
 pub use propagation::read_barrier::topology_read_barrier;
-pub use propagation::settings::{await_current_settings, has_settings, set_by_leader, share_setting_edits};
+pub use propagation::settings::{
+    await_current_settings, check_settings_format, has_settings, set_by_leader, share_setting_edits,
+};
 pub use propagation::shared_settings::coordinator::configure_all;
 pub use propagation::shared_settings::member::{on_reset_stats, replace_shared_settings};
 pub use propagation::shared_settings::messages::ConfigCommand;

@@ -94,6 +94,7 @@ impl Node {
     /// Starts a node's threads. Returns at once; see [`Self::becomes_ready`].
     pub fn start(start: Start) -> io::Result<Self> {
         let Start { config, log_store, network, threads, memory, system, audit, .. } = start;
+        shard::report_version(&config.current().redis_version);
         let setup = Setup::new(&config, threads.io_threads(), memory, audit, &start.clock);
         let workers = Workers::start(&threads)?;
         let (run, run_id) = draw_run_id(&*start.random);

@@ -46,6 +46,7 @@ mod state;
 mod tokens;
 mod translate;
 mod vararg;
+mod version;
 mod vm;
 
 pub use coroutine::{COROUTINE_STACK_BYTES, Coroutine, Requester, Suspension};
@@ -54,6 +55,7 @@ pub use header::{Header, ScriptFlags};
 pub use libraries::{Function, Libraries, Library, RestorePolicy};
 pub use manifest::Manifests;
 pub use run::{Code, Dialect, Halt, Host, LogLevel, Run};
+pub use version::{report_version, version_number};
 
 #[cfg(test)]
 mod tests;

@@ -10,7 +10,7 @@ use crate::encoder_checks::EncoderChecks;
 use crate::errors::halted;
 use crate::run::Dialect;
 use crate::state::RunState;
-use crate::{bits, json, msgpack, natives, pack};
+use crate::{bits, json, msgpack, natives, pack, version};
 use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, LuaOptions, LuaString, Result, StdLib, Table, VmState};
 use std::rc::Rc;
@@ -104,6 +104,10 @@ impl Sandbox {
             collector: Rc::new(Collector::new(shared.get("metatables")?)),
             lua,
         };
+        // A library registers its functions in the replayed dialects too, so its own code must see the same version.
+        if state.dialect == Dialect::V3 {
+            [&sandbox.script_globals, &sandbox.function_globals].into_iter().try_for_each(version::install)?;
+        }
         sandbox.function_globals.set_safeenv(true);
         sandbox.library_globals.set_safeenv(true);
         sandbox.set_arguments(&sandbox.lua.create_table()?, &sandbox.lua.create_table()?)?;

@@ -162,6 +162,7 @@ impl<W: Watcher, C: Clock> SentinelServer<W, C> {
     fn process(&self) -> Process {
         let now_ms = self.clock.wall_ms();
         Process {
+            redis_version: self.config.current().redis_version.clone(),
             uptime_seconds: now_ms.saturating_sub(self.started_ms) / 1000,
             now_ms,
             client_count: self.clients.get(),

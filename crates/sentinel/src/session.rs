@@ -162,7 +162,7 @@ impl Session {
             }
             ("publish", 3) => reply.error("ERR Only HELLO messages are accepted by Sentinel instances."),
             ("auth", 2 | 3) => return self.auth(arguments, facts.users, reply),
-            ("hello", _) => return self.hello(arguments, facts.users, reply),
+            ("hello", _) => return self.hello(arguments, facts, reply),
             ("client", 2..) => self.client(arguments, reply),
             // Client libraries send COMMAND, but accept an empty reply.
             ("command", _) => match arguments.get(1) {
@@ -267,7 +267,8 @@ impl Session {
         self.become_user(users, user, users.log_in(user, password).is_some())
     }
 
-    fn hello(&mut self, arguments: Arguments<'_>, users: &Users, reply: &mut Reply) -> Next {
+    fn hello(&mut self, arguments: Arguments<'_>, facts: &Facts<'_>, reply: &mut Reply) -> Next {
+        let Facts { users, settings, .. } = facts;
         let protocol = match arguments.get(1) {
             None => reply.protocol(),
             Some(b"2") => Protocol::Resp2,
@@ -303,7 +304,7 @@ impl Session {
         }
         reply.set_protocol(protocol);
         reply.map(6);
-        for (name, value) in [("server", "redis"), ("version", adapters::REDIS_VERSION)] {
+        for (name, value) in [("server", "redis"), ("version", &settings.redis_version)] {
             reply.bulk(name);
             reply.bulk(value);
         }

@@ -107,6 +107,8 @@ pub const EFFECTS_FORMAT: u8 = 7;
 pub const FEED_FORK_FORMAT: u8 = 7;
 /// The first entry format with checks.
 pub const CHECK_FORMAT: u8 = 7;
+/// The first format whose `maxmemory-policy` may be `volatile-lrm` or `allkeys-lrm`.
+pub const LRM_FORMAT: u8 = 7;
 /// The first entry format whose change feed corrects the values that Redis computes differently.
 pub(crate) const CORRECTIONS_FORMAT: u8 = 7;
 

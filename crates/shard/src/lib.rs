@@ -73,7 +73,7 @@ pub use commands::{ModuleTable, tolerate_panic};
 pub use crash_marker::CrashMarker;
 pub use entry::item_id::ItemId;
 pub use entry::{
-    CHECK_FORMAT, EFFECTS_FORMAT, FEED_FORK_FORMAT, FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT,
+    CHECK_FORMAT, EFFECTS_FORMAT, FEED_FORK_FORMAT, FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, LRM_FORMAT,
     NEWEST_ENTRY_FORMAT, Precondition, REQUESTS_FORMAT, SCRIPTS_FORMAT, SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT,
     Shortage, TRANSACTIONS_FORMAT, USERS_FORMAT, entry_time_ms, fork_entry, is_fork_entry,
 };
@@ -109,7 +109,7 @@ pub use replica::contact::is_in_touch;
 pub use replica::host::ReplicaHost;
 pub use replica::probe::Probe;
 pub use route::Route;
-pub use scripting::{Halt, Libraries, Library, RestorePolicy, Suspension};
+pub use scripting::{Halt, Libraries, Library, RestorePolicy, Suspension, report_version, version_number};
 pub use scripts::call_log::{CallLog, LoggedCall};
 pub use scripts::running::{ListedScript, RunningScript, RunningScripts};
 pub use scripts::suspended::{ProxiedCall, ScriptFailure, ScriptRequest, ScriptResult, SuspendedScript};

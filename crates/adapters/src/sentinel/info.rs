@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 
-use commands::REDIS_VERSION;
 use resp::{Arguments, Reply};
 
 use super::{Master, SentinelState};
@@ -26,6 +25,8 @@ pub struct Process {
     pub totals: (u64, u64),
     /// The version of the binary.
     pub version: &'static str,
+    /// The value of `redis-version`.
+    pub redis_version: String,
 }
 
 /// INFO [section ...]
@@ -55,8 +56,9 @@ pub fn write_info(watched: &SentinelState, process: &Process, arguments: Argumen
 
 fn server(process: &Process) -> String {
     format!(
-        "redis_version:{REDIS_VERSION}\r\nserver_name:cairn\r\ncairn_version:{}\r\nredis_mode:sentinel\r\nprocess_id:{}\r\n\
+        "redis_version:{}\r\nserver_name:cairn\r\ncairn_version:{}\r\nredis_mode:sentinel\r\nprocess_id:{}\r\n\
          run_id:{}\r\ntcp_port:{}\r\nserver_time_usec:{}\r\nuptime_in_seconds:{}\r\nuptime_in_days:{}\r\n",
+        process.redis_version,
         process.version,
         process.process_id,
         process.run_id,

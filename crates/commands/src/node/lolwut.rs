@@ -7,7 +7,6 @@
 use keyspace::{Context, Keyspace, Random};
 use resp::Reply;
 
-use crate::REDIS_VERSION;
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult};
 use crate::spec::{Arity::*, Keys, Spec};
@@ -17,6 +16,8 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read("LOLWUT", AtLeast(1), Keys::None, lolwut, "Draws something, and tells the version of Redis that is spoken.").fast(),
 ];
 
+/// The version in the text. A script in an old log entry may have stored that text, so it never changes.
+const REDIS_VERSION: &str = "7.2.4";
 /// The Redis version for which LOLWUT draws the picture.
 const DRAWN_VERSION: i64 = 9;
 const COLUMNS_MAX: usize = 160;

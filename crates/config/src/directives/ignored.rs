@@ -62,7 +62,12 @@ pub(crate) const IGNORED: &[Param] = &[
     choice("sanitize-dump-payload", &["no", "yes", "clients"], "no", "has no effect: payloads are always checked"),
     // Replication.
     flag("repl-disable-tcp-nodelay", "no", NO_STREAM),
-    choice("repl-diskless-load", &["disabled", "on-empty-db", "swapdb", "flush-before-load"], "disabled", NO_STREAM),
+    choice(
+        "repl-diskless-load",
+        &["disabled", "on-empty-db", "swapdb", "flush-before-load", "flushdb"],
+        "disabled",
+        NO_STREAM,
+    ),
     flag("repl-diskless-sync", "yes", NO_STREAM),
     number("repl-diskless-sync-delay", 0, INT_MAX, "5", NO_STREAM),
     number("repl-diskless-sync-max-replicas", 0, INT_MAX, "0", NO_STREAM),

@@ -25,6 +25,7 @@ const NAMES: &[&str] = &[
     "maxclients",
     "maxmemory-clients",
     "pidfile",
+    "redis-version",
     "port",
     "protected-mode",
     "proto-max-bulk-len",

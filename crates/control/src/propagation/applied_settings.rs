@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use shard::{Replica, Shard};
 
 /// A directive of a shard, and its value.
-type Pair = (&'static str, String);
+pub(crate) type Pair = (&'static str, String);
 
 /// What the node knows about the settings of one replica.
 #[derive(Default)]
@@ -20,6 +20,8 @@ pub(crate) struct ReplicaSettings {
     is_home: bool,
     /// When each directive has last changed, by the log clock. A snapshot gives only an upper bound.
     changed_ms: BTreeMap<&'static str, u64>,
+    /// The settings that wait for a newer log format. Any change of the same directive ends that.
+    postponed: Vec<Pair>,
 }
 
 impl ReplicaSettings {
@@ -29,6 +31,8 @@ impl ReplicaSettings {
             let changed = settings.to_pairs().into_iter().filter(|pair| !before.contains(pair));
             self.changed_ms.extend(changed.map(|(name, _)| (name, time_ms)));
         }
+        let (before, after) = (self.pairs(), settings.to_pairs());
+        self.postponed.retain(|(name, _)| after.iter().any(|pair| pair.0 == *name && before.contains(pair)));
         self.applied = Some(settings.clone());
         self.was_configured |= settings.to_pairs() != ShardSettings::default().to_pairs();
         if self.is_home {
@@ -92,6 +96,19 @@ impl AppliedSettings {
     /// Whether the replica has seen a change of this directive after a time, in ms since 1970.
     pub(crate) fn has_changed_since(&self, replica: &Replica, directive: &str, time_ms: u64) -> bool {
         self.of(replica).lock().changed_ms.get(directive).is_some_and(|changed_ms| *changed_ms > time_ms)
+    }
+
+    /// Adds settings that wait for a newer log format.
+    pub(crate) fn postpone(&self, replica: &Replica, pairs: Vec<Pair>) {
+        let tracked = self.of(replica);
+        let postponed = &mut tracked.lock().postponed;
+        postponed.retain(|(name, _)| pairs.iter().all(|pair| pair.0 != *name));
+        postponed.extend(pairs);
+    }
+
+    /// The settings that wait for a newer log format.
+    pub(crate) fn postponed(&self, replica: &Replica) -> Vec<Pair> {
+        self.of(replica).lock().postponed.clone()
     }
 
     /// The current settings of a replica.

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft::{Clock, GroupId};
-use shard::{Replica, ShardSettings};
+use shard::{EvictionPolicy, LRM_FORMAT, Replica, ShardSettings};
 
 use crate::control_plane::ControlPlane;
 use crate::not_done::NotDone;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::queries::ask_read_index;
 use crate::peer::request::ask;
+use crate::propagation::applied_settings::Pair;
 
 /// How long settings that the leader has proposed may take to arrive here.
 const APPLIED_WITHIN: Duration = Duration::from_secs(2);
@@ -19,16 +20,47 @@ const POLL_EVERY: Duration = Duration::from_millis(2);
 
 const UNCERTAIN: NotDone = NotDone::Uncertain("the settings were proposed, and may or may not have been applied");
 
+/// Whether every member of the replica's group can read this setting.
+fn is_readable(replica: &Replica, (_, value): &Pair) -> bool {
+    !value.parse().is_ok_and(EvictionPolicy::is_lrm) || replica.shard.formats.allows(LRM_FORMAT)
+}
+
+/// Checks that a shard's log may contain these settings.
+///
+/// # Errors
+/// If a member of the group cannot read one of them.
+pub fn check_settings_format(replica: &Replica, pairs: &[Pair]) -> Result<(), NotDone> {
+    let Some((name, value)) = pairs.iter().find(|pair| !is_readable(replica, pair)) else { return Ok(()) };
+    Err(format!("{name} {value} needs a newer version on some node of the cluster, or hold-formats is set").into())
+}
+
+/// Proposes settings on a leader. A value that some member cannot read waits for [`maybe_propose_postponed`]. That
+/// includes the first moments of a new group, before all members have named their formats.
+pub(crate) fn propose_readable(node: &ControlPlane, replica: &Replica, pairs: Vec<Pair>) {
+    let (readable, postponed): (Vec<_>, Vec<_>) = pairs.into_iter().partition(|pair| is_readable(replica, pair));
+    for (directive, value) in &postponed {
+        tracing::warn!(directive, value, "this applies only once all nodes are known to run a version that has it");
+    }
+    node.propagation.applied_settings.postpone(replica, postponed);
+    if !readable.is_empty() {
+        replica.shard.batches.propose_settings(&readable, node.clock.monotonic_ns());
+    }
+}
+
+/// Proposes what [`propose_readable`] has left out, once all members can read it.
+pub(crate) fn maybe_propose_postponed(node: &ControlPlane, replica: &Replica) {
+    let postponed = node.propagation.applied_settings.postponed(replica);
+    if replica.leads() && !postponed.is_empty() && check_settings_format(replica, &postponed).is_ok() {
+        replica.shard.batches.propose_settings(&postponed, node.clock.monotonic_ns());
+    }
+}
+
 /// Changes settings of this replica's shard through the leader. The replica first catches up, then asks the leader
 /// to propose the values that differ, and waits until they are applied here.
 ///
 /// # Errors
 /// If no leader accepts the settings, or they are not applied here in time.
-pub async fn set_by_leader(
-    node: &ControlPlane,
-    replica: &Replica,
-    pairs: &[(&'static str, String)],
-) -> Result<(), NotDone> {
+pub async fn set_by_leader(node: &ControlPlane, replica: &Replica, pairs: &[Pair]) -> Result<(), NotDone> {
     if pairs.is_empty() {
         return Ok(());
     }
@@ -62,11 +94,7 @@ pub async fn share_setting_edits(node: &ControlPlane) -> Result<(), NotDone> {
     Ok(())
 }
 
-async fn propose_by_leader(
-    node: &ControlPlane,
-    replica: &Replica,
-    pairs: &[(&'static str, String)],
-) -> Result<(), NotDone> {
+async fn propose_by_leader(node: &ControlPlane, replica: &Replica, pairs: &[Pair]) -> Result<(), NotDone> {
     // Catch up BEFORE comparing the values: a lagging replica has stale values.
     if !await_current_settings(node, replica).await {
         return Err(NotDone::NoMajority);
@@ -75,6 +103,7 @@ async fn propose_by_leader(
     if pairs.is_empty() {
         return Ok(());
     }
+    check_settings_format(replica, pairs)?;
     let (leader, group) = (replica.status().leader, replica.group().ok_or(NotDone::NoMajority)?.id());
     let (leader, transport) = (leader.ok_or(NotDone::NoMajority)?, node.transport().ok_or(NotDone::NoMajority)?);
     let lines: String = pairs.iter().map(|(name, value)| format!("{name} {value}\n")).collect();
@@ -103,16 +132,12 @@ pub async fn await_current_settings(node: &ControlPlane, replica: &Replica) -> b
 }
 
 /// Whether a replica has applied all of these settings.
-pub fn has_settings(node: &ControlPlane, replica: &Replica, pairs: &[(&'static str, String)]) -> bool {
+pub fn has_settings(node: &ControlPlane, replica: &Replica, pairs: &[Pair]) -> bool {
     node.propagation.applied_settings.has(replica, pairs)
 }
 
 /// Returns the `pairs` whose values differ from the replica's current settings.
-fn differing_settings(
-    node: &ControlPlane,
-    replica: &Replica,
-    pairs: &[(&'static str, String)],
-) -> Vec<(&'static str, String)> {
+fn differing_settings(node: &ControlPlane, replica: &Replica, pairs: &[Pair]) -> Vec<Pair> {
     let present = node.propagation.applied_settings.pairs(replica);
     pairs.iter().filter(|pair| !present.contains(pair)).cloned().collect()
 }
@@ -120,7 +145,7 @@ fn differing_settings(
 /// Proposes settings for a follower, if this node leads the group.
 pub(crate) fn propose_settings_of_peer(node: &ControlPlane, group: GroupId, lines: &Bytes) -> Answer {
     let Some(replica) = node.replica_of(group).filter(|replica| replica.leads()) else { return Answer::NotNow };
-    match parse(lines) {
+    match parse(lines).filter(|pairs| check_settings_format(&replica, pairs).is_ok()) {
         Some(pairs) => {
             replica.shard.batches.propose_settings(&pairs, node.clock.monotonic_ns());
             Answer::Accepted(None)
@@ -130,7 +155,7 @@ pub(crate) fn propose_settings_of_peer(node: &ControlPlane, group: GroupId, line
 }
 
 /// Reads `name value` lines.
-fn parse(lines: &[u8]) -> Option<Vec<(&'static str, String)>> {
+fn parse(lines: &[u8]) -> Option<Vec<Pair>> {
     let asked: Option<Vec<(&str, &str)>> =
         std::str::from_utf8(lines).ok()?.lines().map(|line| line.split_once(' ')).collect();
     let (asked, mut settings) = (asked?, ShardSettings::default());

@@ -13,6 +13,7 @@ use crate::cluster::Cluster;
 use crate::control_plane::ControlPlane;
 use crate::failover::promotion::{decide_on_serving, transfer_by_priority};
 use crate::peer::messages::Request;
+use crate::propagation::settings::propose_readable;
 use crate::propagation::shared_settings::member::configured_shard_settings;
 use crate::single_shard::voter_set::until_voters_are_odd;
 use crate::sole_voter;
@@ -44,10 +45,7 @@ fn propose_configured_settings(node: &ControlPlane, replica: &Replica) {
         (pair.0 != "appendfsync" || node.config.sets_durability())
             && (is_new && !defaults.contains(pair) || is_single && !stored.contains(pair))
     };
-    let pairs: Vec<_> = configured_shard_settings(node).into_iter().filter(differs).collect();
-    if !pairs.is_empty() {
-        replica.shard.batches.propose_settings(&pairs, node.clock.monotonic_ns());
-    }
+    propose_readable(node, replica, configured_shard_settings(node).into_iter().filter(differs).collect());
 }
 
 /// Publishes the new `status` of a replica's group to client connections. `is_shown` says whether clients may be

@@ -16,6 +16,7 @@ use crate::cluster::{Cluster, Meta};
 use crate::control_plane::ControlPlane;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::{ANSWER_WITHIN, ask, ask_each};
+use crate::propagation::settings::maybe_propose_postponed;
 use crate::upgrade::formats::{Formats, NodeFormats};
 
 /// The version of this binary.
@@ -238,6 +239,7 @@ pub(crate) fn agree(node: &ControlPlane, replica: &Replica) -> bool {
     replica.shard.formats.set_awaits_answers(is_past_0_3(node).is_none());
     let leads = replica.leads() || node.is_interim_leader(group);
     cut_off(node, group, to_check(node, group, others, leads), written, |reads| reads.entry);
+    maybe_propose_postponed(node, replica);
     true
 }
 

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use commands::REDIS_VERSION;
 use platform::{CreateFile, NewFile};
 use raft::Clock;
 use rdb::{FileContents, FileOptions, FileWriter};
@@ -121,7 +120,7 @@ impl Service {
     pub(crate) fn rdb_aux_fields(&self) -> Vec<(&'static str, String)> {
         let seconds = self.clock.wall_ms() / 1000;
         vec![
-            ("redis-ver", REDIS_VERSION.to_owned()),
+            ("redis-ver", self.config.current().redis_version.clone()),
             ("redis-bits", usize::BITS.to_string()),
             ("ctime", seconds.to_string()),
             ("used-mem", self.memory_usage().used_bytes().to_string()),

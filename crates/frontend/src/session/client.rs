@@ -19,9 +19,6 @@ use profile::ClientName;
 
 const NOAUTH_HELLO: &str = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH \
     <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time";
-/// The Redis version in the reply to HELLO. Client libraries (redis-py, Jedis) enable client-side caching only for
-/// versions >= 7.4. INFO reports an older version, which tools use to choose their commands.
-const HELLO_VERSION: &str = "7.4.0";
 
 impl Session {
     /// Runs a command about the session, outside of EXEC.
@@ -256,7 +253,7 @@ fn introduce(node: &Service, client: &Client, proxy: &ProxyState, protocol: Prot
     let settings = node.config.current();
     let zone = &settings.availability_zone;
     reply.map(7 + usize::from(!zone.is_empty()));
-    for (name, value) in [("server", "redis"), ("version", HELLO_VERSION)] {
+    for (name, value) in [("server", "redis"), ("version", &settings.redis_version)] {
         reply.bulk(name);
         reply.bulk(value);
     }

@@ -5,7 +5,7 @@ use crate::changes::events::EventClass;
 use crate::context::Context;
 use crate::error::DataError;
 use crate::layout::records::StoredRecord;
-use crate::removal::access::{self, Accesses};
+use crate::removal::access;
 use crate::values::collection::{StoredOutOfLine, Value, ValueType};
 use crate::values::hash::LiveHash;
 
@@ -141,7 +141,7 @@ impl Keyspace {
 
     /// Sets the idle time of a key on this replica. Does nothing under an LFU policy.
     pub fn set_idle_seconds(&self, context: &Context, key: &[u8], idle_seconds: u64) {
-        if self.accesses == Accesses::Timed
+        if !self.accesses.are_counted()
             && let Some(found) = self.inspect(context, key)
         {
             found.record.mark_access(access::idle_for(idle_seconds, context.wall_ms));
@@ -150,7 +150,7 @@ impl Keyspace {
 
     /// Sets the LFU counter of a key on this replica. Does nothing without an LFU policy.
     pub fn set_frequency(&self, context: &Context, key: &[u8], frequency: u8) {
-        if self.accesses != Accesses::Timed
+        if self.accesses.are_counted()
             && let Some(found) = self.inspect(context, key)
         {
             found.record.mark_access(access::counted(frequency, context.wall_ms));

@@ -97,7 +97,7 @@ impl Keyspace {
         if self.undo_log.is_running() {
             self.save_or_absent_for_undo(location, key);
         }
-        let (access_mark, keeps_mark) = (self.accesses.first(self.clock_ms), self.accesses != Accesses::Timed);
+        let (access_mark, keeps_mark) = (self.accesses.first(self.clock_ms), self.accesses.are_counted());
         let replaced = self.store_at(location, key, new, &Stamp { revision, expires_at_ms, access_mark, keeps_mark });
         self.report_put(location, key, replaced);
     }
@@ -196,6 +196,11 @@ impl Keyspace {
         let put = part.restamp(&mut self.scratch, location.hash, key, revision, expires_at_ms);
         database.expiries.change(put.replaced.flatten(), expires_at_ms, location.slot.number(), location.hash);
         database.account(location.slot, put.record_bytes.0, put.record_bytes.1);
+        if self.accesses == Accesses::Modified
+            && let Some(found) = self.find(location, key)
+        {
+            found.record.mark_access(self.accesses.first(self.clock_ms));
+        }
     }
 
     /// Removes a key; returns whether it existed.
@@ -233,7 +238,7 @@ impl Keyspace {
             }
         }
         self.put(context, key, value, expires_at_ms);
-        if self.accesses != Accesses::Timed
+        if self.accesses.are_counted()
             && let Some(found) = self.find(self.location(context.database, key), key)
         {
             found.record.mark_access(self.accesses.first(self.clock_ms));

@@ -21,6 +21,8 @@ use crate::random::Random;
 pub enum Accesses {
     /// LRU: the time of the last access.
     Timed,
+    /// LRM: the time of the last change. Reads leave the mark as it is.
+    Modified,
     /// How often the key was accessed recently, for LFU policies.
     Counted {
         /// `lfu-log-factor`: the higher it is, the less likely an access increments a high LFU counter.
@@ -43,17 +45,26 @@ const MINUTES_MASK: u32 = TICKS_MASK >> COUNT_BITS;
 const FIRST_COUNT: u8 = 5;
 
 impl Accesses {
+    /// Whether an LFU policy applies.
+    pub fn are_counted(self) -> bool {
+        matches!(self, Self::Counted { .. })
+    }
+
     /// Returns the access mark (LRU/LFU data) of a new key.
     pub(crate) fn first(self, now_ms: u64) -> u32 {
         match self {
-            Self::Timed => ticks(now_ms),
+            Self::Timed | Self::Modified => ticks(now_ms),
             Self::Counted { .. } => counted(FIRST_COUNT, now_ms),
         }
     }
 
     /// Returns the access mark (LRU/LFU data) after another access. `seed` decides whether the LFU counter rises.
     pub(crate) fn next(self, mark: u32, now_ms: u64, seed: u64) -> u32 {
-        let Self::Counted { log_factor, .. } = self else { return ticks(now_ms) };
+        let log_factor = match self {
+            Self::Timed => return ticks(now_ms),
+            Self::Modified => return mark,
+            Self::Counted { log_factor, .. } => log_factor,
+        };
         let count = self.frequency(mark, now_ms);
         let odds = u64::from(count.saturating_sub(FIRST_COUNT)) * u64::from(log_factor) + 1;
         let is_counted = Random::new(seed).bits().is_multiple_of(odds);

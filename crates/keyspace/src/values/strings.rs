@@ -15,7 +15,6 @@ use crate::error::DataError;
 use crate::keyspace::{Found, KeyLocation, Keyspace};
 use crate::layout::part::NewBody;
 use crate::layout::record::Body;
-use crate::removal::access::Accesses;
 use crate::text::integer::{format_integer, parse_integer};
 use crate::values::big_string::BigString;
 use crate::values::collection::{Collection, CollectionValue};
@@ -154,7 +153,7 @@ impl Keyspace {
     pub fn set_string(&mut self, context: &Context, key: &[u8], bytes: &[u8], expiry: ExpiryChange) {
         self.report_misses(context);
         let location = self.location(context.database, key);
-        if self.accesses() != Accesses::Timed
+        if self.accesses().are_counted()
             && let Some(found) = self.find(location, key)
         {
             self.mark_access(context, location, found);

@@ -40,11 +40,11 @@ pub(crate) struct Evictor {
 fn rule_of(policy: EvictionPolicy, samples: usize) -> Option<EvictionRule> {
     use EvictionOrder::{LeastFrequentlyUsed, LeastRecentlyUsed, NextExpiry, Random};
     let (order, only_expiring) = match policy {
-        EvictionPolicy::VolatileLru => (LeastRecentlyUsed, true),
+        EvictionPolicy::VolatileLru | EvictionPolicy::VolatileLrm => (LeastRecentlyUsed, true),
         EvictionPolicy::VolatileLfu => (LeastFrequentlyUsed, true),
         EvictionPolicy::VolatileRandom => (Random, true),
         EvictionPolicy::VolatileTtl => (NextExpiry, true),
-        EvictionPolicy::AllkeysLru => (LeastRecentlyUsed, false),
+        EvictionPolicy::AllkeysLru | EvictionPolicy::AllkeysLrm => (LeastRecentlyUsed, false),
         EvictionPolicy::AllkeysLfu => (LeastFrequentlyUsed, false),
         EvictionPolicy::AllkeysRandom => (Random, false),
         EvictionPolicy::NoEviction => return None,

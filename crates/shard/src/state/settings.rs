@@ -142,6 +142,10 @@ pub enum EvictionPolicy {
     /// Nothing: writes that add data are refused.
     #[default]
     NoEviction,
+    /// Keys with a TTL, least recently modified first.
+    VolatileLrm,
+    /// Any key, least recently modified first.
+    AllkeysLrm,
 }
 
 impl EvictionPolicy {
@@ -155,9 +159,11 @@ impl EvictionPolicy {
         "allkeys-lfu",
         "allkeys-random",
         "noeviction",
+        "volatile-lrm",
+        "allkeys-lrm",
     ];
     /// All variants, in the order of [`Self::WORDS`].
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 10] = [
         Self::VolatileLru,
         Self::VolatileLfu,
         Self::VolatileRandom,
@@ -166,7 +172,14 @@ impl EvictionPolicy {
         Self::AllkeysLfu,
         Self::AllkeysRandom,
         Self::NoEviction,
+        Self::VolatileLrm,
+        Self::AllkeysLrm,
     ];
+
+    /// Whether this is an LRM policy. Only a group that writes [`crate::LRM_FORMAT`] can store one.
+    pub fn is_lrm(self) -> bool {
+        matches!(self, Self::VolatileLrm | Self::AllkeysLrm)
+    }
 }
 
 impl fmt::Display for EvictionPolicy {
@@ -217,6 +230,7 @@ impl ShardSettings {
             EvictionPolicy::VolatileLfu | EvictionPolicy::AllkeysLfu => {
                 Accesses::Counted { log_factor: self.lfu_log_factor, decay_minutes: self.lfu_decay_minutes }
             }
+            policy if policy.is_lrm() => Accesses::Modified,
             _ => Accesses::Timed,
         }
     }

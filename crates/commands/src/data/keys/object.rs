@@ -1,6 +1,6 @@
 //! OBJECT: a value's encoding and its access statistics.
 
-use keyspace::{Accesses, Context, Keyspace};
+use keyspace::{Context, Keyspace};
 use resp::Reply;
 
 use crate::args::Args;
@@ -23,7 +23,7 @@ pub(super) fn freq(k: &Keyspace, args: &mut Args<'_>, context: &Context, reply: 
     args.end()?;
     context.ignore_missed();
     match k.frequency(context, key) {
-        Some(_) if k.accesses() == Accesses::Timed => return Err(KeyError::NoLfuPolicy.into()),
+        Some(_) if !k.accesses().are_counted() => return Err(KeyError::NoLfuPolicy.into()),
         Some(frequency) => reply.integer(i64::from(frequency)),
         None => reply.null(),
     }
@@ -35,7 +35,7 @@ pub(super) fn idletime(k: &Keyspace, args: &mut Args<'_>, context: &Context, rep
     args.end()?;
     context.ignore_missed();
     match k.idle_seconds(context, key) {
-        Some(_) if k.accesses() != Accesses::Timed => return Err(KeyError::LfuPolicy.into()),
+        Some(_) if k.accesses().are_counted() => return Err(KeyError::LfuPolicy.into()),
         Some(seconds) => reply.integer(i64::try_from(seconds).unwrap_or(i64::MAX)),
         None => reply.null(),
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::{ConfigError, Plan, ShardSettings, SharedValue};
-use raft::{Clock, GroupId, PeerAddress};
+use raft::{GroupId, PeerAddress};
 use shard::Replica;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -15,6 +15,7 @@ use crate::not_done::NotDone;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask_all;
+use crate::propagation::settings::{check_settings_format, propose_readable};
 use crate::proxy_only::answer::{check_cluster, stamp};
 
 /// How long a member waits for its replicas, and then for its proxy-only nodes.
@@ -97,6 +98,7 @@ pub(super) async fn answer(node: &ControlPlane, call: &Call) -> Answer {
 
 /// Checks values on this node.
 pub(super) fn plan(node: &ControlPlane, values: &[SharedValue]) -> Result<Plan, NotDone> {
+    led(node).iter().try_for_each(|replica| check_settings_format(replica, &of_shard(values)))?;
     let pairs = values.iter().map(|shared| (shared.name.as_str(), shared.value.as_str()));
     node.config.plan_shared(pairs).map_err(|why| refused(&why))
 }
@@ -201,7 +203,7 @@ async fn in_background<T: Send + 'static>(
 /// Proposes settings to the shards that this node leads, unless they have them.
 fn propose(node: &ControlPlane, replicas: impl Iterator<Item = Arc<Replica>>, pairs: &[(&'static str, String)]) {
     for replica in replicas.filter(|replica| !node.propagation.applied_settings.has(replica, pairs)) {
-        replica.shard.batches.propose_settings(pairs, node.clock.monotonic_ns());
+        propose_readable(node, &replica, pairs.to_vec());
     }
 }
 

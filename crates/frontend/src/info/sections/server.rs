@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use commands::REDIS_VERSION;
 use raft::Clock;
 
 use super::Lines;
@@ -11,7 +10,7 @@ use crate::service::Service;
 pub(super) fn server(node: &Service, lines: &mut Lines) {
     let now_ms = node.clock.wall_ms();
     let uptime_seconds = node.process.uptime_seconds(now_ms);
-    lines.add("redis_version", REDIS_VERSION);
+    lines.add("redis_version", &node.config.current().redis_version);
     lines.add("server_name", "cairn");
     lines.add("cairn_version", env!("CARGO_PKG_VERSION"));
     lines.add(

@@ -91,6 +91,9 @@ pub(crate) fn config_set(
             node.change_settings(&plan);
             reply.ok();
         }
+        Ok(plan) if let Err(why) = control::check_settings_format(replica, plan.shard()) => {
+            reply.error(error_line(why))
+        }
         Ok(plan) if plan.shard().is_empty() => return Next::Deferred(Deferred::Config(Box::new(plan))),
         Ok(plan) => match replica.shard.refusal() {
             Some(why) if why != WriteRefusal::ReadOnly => reply.error(why.error()),
