@@ -21,6 +21,7 @@ mod redis8_files;
 mod referees;
 mod replicas;
 mod rules;
+mod sessions;
 mod stream_state;
 mod words;
 

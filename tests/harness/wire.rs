@@ -151,6 +151,14 @@ impl Client {
         Ok((value, self.input[..self.at].to_vec()))
     }
 
+    /// Whether some bytes of a further reply have arrived.
+    pub(crate) fn has_input(&mut self) -> bool {
+        self.stream.set_nonblocking(true).expect("it is open");
+        let has_more = self.at < self.input.len() || self.stream.peek(&mut [0]).is_ok();
+        self.stream.set_nonblocking(false).expect("it is open");
+        has_more
+    }
+
     /// Reads everything until the server closes the connection.
     pub(crate) fn until_closed(&mut self) -> io::Result<Vec<u8>> {
         let mut rest = self.input.split_off(self.at);

@@ -115,7 +115,7 @@ fn multi_and_watch(nodes: &Nodes, client: &mut Client) {
     // The watched key is on a shard that the transaction does not write.
     let other = &mut proxied(&nodes.list[2]);
     for (change, reply) in [("GET {c} => 2", "[OK]"), ("INCR {c} => 3", "(nil)")] {
-        check(client, &["WATCH {c} {b} => OK"]);
+        check(client, &["WATCH {c} {b} => OK", "DISCARD => -ERR DISCARD without MULTI"]);
         check(other, &[change]);
         assert_eq!(exec(client, &[&format!("SET {{a}} {}", &change[..3])]), reply);
     }

@@ -12,7 +12,7 @@ use super::auth::permissions::WRONGPASS;
 use super::exchange::Mute;
 use super::proxy::ProxyState;
 use super::pubsub::is_subscriber;
-use super::{Exchange, Next, ReadAccess, Session};
+use super::{Deferred, Exchange, Next, ReadAccess, Session};
 use crate::client::registry::{Client, Summary};
 use crate::service::Service;
 use profile::ClientName;
@@ -57,7 +57,10 @@ impl Session {
                 exchange.drop_muted();
                 exchange.mute = Mute::No;
                 self.subscriptions.take_messages(&mut exchange.reply);
-                self.session_command_queued(command, arguments, &mut exchange.reply)
+                // As after UNSUBSCRIBE, the counts of all nodes have changed when the reply comes.
+                let unsubscribes = self.proxy.is_proxy_client() && self.subscriptions.is_any();
+                self.reset(&mut exchange.reply);
+                if unsubscribes { Next::Deferred(Deferred::Subscribe) } else { Next::Command }
             }
             SessionCommand::Monitor => {
                 self.record.monitor.begin(&self.node, &self.client, &mut exchange.reply);

@@ -71,7 +71,7 @@ impl ProxyState {
         Self { is_proxy_client: links.is_some(), links, has_waited: false, splits: false, backend_session: None }
     }
 
-    fn forget_watch(&mut self) {
+    pub(super) fn forget_watch(&mut self) {
         self.links.iter_mut().for_each(|links| links.forget_watch());
     }
 
@@ -122,6 +122,8 @@ impl Session {
         }
         match spec.handler {
             Handler::Session(SessionCommand::Exec) => self.forward_transaction(exchange),
+            // The command fails, and the keys stay watched.
+            Handler::Session(SessionCommand::Discard) if !self.multi.is_open() => None,
             Handler::Session(SessionCommand::Unwatch | SessionCommand::Discard | SessionCommand::Reset) => {
                 self.proxy.forget_watch();
                 None

@@ -173,6 +173,7 @@ impl Session {
         if is_exec {
             // redis: in server.c, rejectCommand ends the transaction when EXEC is refused.
             self.multi.end();
+            self.proxy.forget_watch();
             exchange.reply.error(exec_abort(error.as_bytes()));
         } else {
             exchange.reply.error(error);

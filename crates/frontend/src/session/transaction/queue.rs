@@ -78,6 +78,11 @@ impl Transaction {
         self.any(|queued| matches!(queued.spec.handler, Handler::Session(SessionCommand::ClientCaching)))
     }
 
+    /// Whether CLIENT TRACKING is one of the commands.
+    pub(crate) fn changes_tracking(&self) -> bool {
+        self.any(|queued| matches!(queued.spec.handler, Handler::Session(SessionCommand::ClientTracking)))
+    }
+
     pub(crate) fn has_failed(&self) -> bool {
         self.failed
     }
