@@ -3,6 +3,7 @@
 mod blocked;
 mod edited_files;
 mod joining;
+mod paused_node;
 mod redis_files;
 
 use std::collections::BTreeMap;

@@ -255,6 +255,14 @@ impl User {
         specs.any(|spec| self.check(spec, arguments, 0).is_ok())
     }
 
+    /// Whether the user may call a subcommand that takes no keys, such as `ACL|SETUSER`.
+    pub fn may_call_subcommand(&self, name: &str, database: usize) -> bool {
+        let (mut raw, mut ranges) = (Vec::new(), resp::ArgumentRanges::default());
+        resp::write_command(&mut raw, name.split('|').collect::<Vec<_>>());
+        let arguments = resp::parse_stored(&raw, &mut ranges).expect("just written");
+        commands::lookup(name.as_bytes()).is_some_and(|spec| self.check(spec, arguments, database).is_ok())
+    }
+
     pub(crate) fn may_write(&self) -> bool {
         self.is_on() && self.selectors.iter().any(Selector::may_write)
     }

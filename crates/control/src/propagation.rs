@@ -12,3 +12,4 @@ pub(crate) mod state;
 pub(crate) mod topology_changes;
 pub(crate) mod user_warnings;
 pub(crate) mod users;
+pub(crate) mod users_lease;

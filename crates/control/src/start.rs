@@ -14,7 +14,7 @@ use crate::identity::single_process;
 use crate::mode::Mode;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::listener_addresses;
-use crate::propagation::{feed, shared_settings, users};
+use crate::propagation::{feed, shared_settings, users, users_lease};
 use crate::proxy_only::{answer, follow};
 use crate::pubsub::streams;
 use crate::quarantine::witness;
@@ -37,6 +37,9 @@ async fn run_node(node: &Arc<ControlPlane>, log_store: DynLogStore, transport: D
     let addresses = node.cluster().map(|cluster| Arc::clone(&cluster.addresses)).unwrap_or_default();
     let transport = PeerTransport::new(transport, addresses, Arc::clone(&node.network.formats.cut_off));
     node.network.set_transport(transport.clone());
+    if node.single_shard().is_none() {
+        tasks::spawn(users_lease::keep_extending(Arc::clone(node)));
+    }
     match &node.mode {
         Mode::Cluster(_) => {
             spawn_tasks_of_member(node, &log_store, &transport);

@@ -255,7 +255,7 @@ impl Connection {
         self.refresh_limits();
         self.session
             .login
-            .set_cut_off(self.settings.acl_strict && self.io.node.auth.is_cut_off_for_long(&self.io.node.control));
+            .set_cut_off(self.settings.acl_strict && control::may_have_outdated_users(&self.io.node.control));
         self.session.renew_routes();
         if !Arc::ptr_eq(&self.replica, &self.session.replica) {
             self.replica = Rc::new(Arc::clone(&self.session.replica));

@@ -1,6 +1,5 @@
 //! Finishes the deferred commands that do not need the connection.
 
-use super::auth::users::finish_user_change;
 use super::replication::replica_of::replica_of;
 use super::server::save::save;
 use super::server::{finish_local_write, finish_shutdown, finish_sleep};
@@ -20,9 +19,7 @@ impl Session {
                 Box::pin(replica_of(&self.node, &self.replica, source, true, &mut exchange.reply)).await
             }
             Deferred::Shutdown { is_forced } => finish_shutdown(&self.node, &self.client, is_forced, exchange).await,
-            Deferred::Users(change) => {
-                finish_user_change(&self.node, &self.replica, &self.proxy, &change, &mut exchange.reply).await
-            }
+            Deferred::Users(change) => self.finish_user_change(&change, &mut exchange.reply).await,
             Deferred::ConfigChange(change) => change.finish(&self.node, &mut exchange.reply).await,
             Deferred::Unblock(unblock) => unblock.finish(&mut exchange.reply).await,
             Deferred::Cluster(work) => self.finish_cluster(work, exchange).await,

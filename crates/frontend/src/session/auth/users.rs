@@ -13,7 +13,7 @@ use crate::not_done::error_line;
 use crate::service::Service;
 use crate::session::context::CommandContext;
 use crate::session::proxy::ProxyState;
-use crate::session::{Deferred, Next};
+use crate::session::{Deferred, Next, Session};
 
 /// How often a change of the users is attempted if concurrent changes keep winning.
 const TRIES_MAX: usize = 20;
@@ -21,6 +21,7 @@ const TRIES_MAX: usize = 20;
 const NO_FILE: &str = "ERR This instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER command \
     and then issue a CONFIG REWRITE (assuming you have a configuration file set) in order to store users in the configuration.";
 
+const REVOKED: &str = "NOPERM This user has lost the permission to change users";
 const CHANGED: &str = "TRYAGAIN the users have changed";
 
 /// A change of the users.
@@ -122,33 +123,37 @@ pub(crate) fn acl_command(
     Next::Command
 }
 
-/// Finishes ACL SETUSER, DELUSER and LOAD.
-pub(crate) async fn finish_user_change(
-    node: &Service,
-    replica: &Replica,
-    proxy: &ProxyState,
-    change: &UserChange,
-    reply: &mut Reply,
-) {
-    match change_users(node, replica, proxy, change).await {
-        Ok(Done::Ok) => reply.ok(),
-        Ok(Done::Count(count)) => reply.count(count),
-        Err(why) => reply.error(why),
+impl Session {
+    /// Finishes ACL SETUSER, DELUSER and LOAD.
+    pub(crate) async fn finish_user_change(&self, change: &UserChange, reply: &mut Reply) {
+        let command = match change {
+            UserChange::Set(..) => "ACL|SETUSER",
+            UserChange::Delete(_) => "ACL|DELUSER",
+            UserChange::Load(_) => "ACL|LOAD",
+        };
+        match self.change_users(change, command).await {
+            Ok(Done::Ok) => reply.ok(),
+            Ok(Done::Count(count)) => reply.count(count),
+            Err(why) => reply.error(why),
+        }
     }
-}
 
-/// Makes a change of the users, and waits until it applies on all nodes.
-pub(crate) async fn change_users(
-    node: &Service,
-    replica: &Replica,
-    proxy: &ProxyState,
-    change: &UserChange,
-) -> Result<Done, ErrorLine> {
-    let next = |users: &Users| match made_by_other_node(node, proxy, change, users) {
-        Some(made) => Ok(made),
-        None => change.apply(users, &node.config.current()),
-    };
-    commit_users(node, replica, next).await
+    /// Makes a change of the users, and waits until it applies on all nodes. The users that it replaces must allow the
+    /// client this command, because a node that was paused or cut off may have admitted it by outdated ones.
+    pub(crate) async fn change_users(&self, change: &UserChange, command: &str) -> Result<Done, ErrorLine> {
+        let node = &self.node;
+        let name = self.login.user().name();
+        let is_allowed = |users: &Users| match users.find(name) {
+            Some(user) => user.may_call_subcommand(command, self.context.database()),
+            None => node.auth.job_logins.find(name, node.clock.monotonic_ns()).is_some(),
+        };
+        let next = |users: &Users| match made_by_other_node(node, &self.proxy, change, users) {
+            Some(made) => Ok(made),
+            None if is_allowed(users) => change.apply(users, &node.config.current()),
+            None => Err(REVOKED.into()),
+        };
+        commit_users(node, &self.replica, next).await
+    }
 }
 
 /// Makes the edits of the users in the node's files apply on all nodes.

@@ -4,8 +4,8 @@ use commands::{Handler, Spec};
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments};
 
+use crate::invalidations::StaleKeys;
 use crate::routing::node_facts::Facts;
-use crate::session::auth::users::finish_user_change;
 use crate::session::record::stats::passed_ns;
 use crate::session::rejection::{UNCONFIRMED, UNDECIDED};
 use crate::session::replication::replica_of::replica_of;
@@ -54,6 +54,10 @@ impl Session {
             }
         }
         self.multi.set_running(None);
+        // The commands on data have run before CLIENT TRACKING, so nothing has tracked their keys.
+        if self.tracking.is_on() && transaction.is_about_data() && transaction.changes_tracking() {
+            self.node.notifier.tracking.invalidate_reply(&self.client, StaleKeys::Everything);
+        }
         self.tracking.forget_caching_choice(&self.multi, self.profile.last_command());
     }
 
@@ -166,9 +170,7 @@ impl Session {
             }
             Next::Deferred(Deferred::ConfigChange(change)) => change.finish(&self.node, &mut exchange.reply).await,
             Next::Deferred(Deferred::Unblock(_)) => exchange.reply.integer(0),
-            Next::Deferred(Deferred::Users(change)) => {
-                finish_user_change(&self.node, &self.replica, &self.proxy, &change, &mut exchange.reply).await
-            }
+            Next::Deferred(Deferred::Users(change)) => self.finish_user_change(&change, &mut exchange.reply).await,
             Next::Deferred(Deferred::Cluster(ClusterWork::Shards)) => {
                 write_shards(&self.routing, &Facts::of(&self.node.control), &mut exchange.reply)
             }

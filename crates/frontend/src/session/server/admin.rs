@@ -3,18 +3,15 @@
 
 use admin_api::{Cluster, ClusterRequest, ImportRequest, UserList, UserRequest};
 use commands::{AdminCommand, Handler, NodeCommand, Spec};
-use resp::{ArgumentRanges, Arguments, ErrorLine, Reply};
+use resp::{Arguments, ErrorLine, Reply};
 use serde::de::DeserializeOwned;
-use shard::Replica;
 use topology::OperationKind;
 
 use crate::admin::status::cluster_status;
 use crate::admin::{CallResult, changes, check, gather, history, json, node_calls, step};
-use crate::service::Service;
 use crate::session::auth::login::Login;
-use crate::session::auth::users::{UserChange, change_users};
+use crate::session::auth::users::UserChange;
 use crate::session::context::CommandContext;
-use crate::session::proxy::ProxyState;
 use crate::session::{Deferred, Next, Session};
 
 pub(crate) fn begin(command: AdminCommand, arguments: Arguments<'_>, reply: &mut Reply) -> Next {
@@ -76,19 +73,18 @@ impl Session {
                 })
             }
             AdminCommand::SetUser | AdminCommand::DeleteUser => {
-                json(&change_user(&self.node, &self.replica, &self.proxy, command, read(request)?).await?)
+                json(&change_user(self, command, read(request)?).await?)
             }
         })
     }
 }
 
 async fn change_user(
-    node: &Service,
-    replica: &Replica,
-    proxy: &ProxyState,
+    session: &Session,
     command: AdminCommand,
     UserRequest { dry_run, name, rules }: UserRequest,
 ) -> CallResult {
+    let node = &session.node;
     let users = node.config.users();
     let (verb, change) = match command {
         _ if name.is_empty() => return Err("ERR The name of the user is missing".into()),
@@ -102,7 +98,8 @@ async fn change_user(
     };
     change.apply(&users, &node.config.current())?;
     if !dry_run {
-        change_users(node, replica, proxy, &change).await?;
+        let permission = if matches!(change, UserChange::Set(..)) { "ADMIN|SETUSER" } else { "ADMIN|DELETEUSER" };
+        session.change_users(&change, permission).await?;
     }
     Ok(step(format!("{verb} the user {name} on all nodes")))
 }
@@ -110,11 +107,8 @@ async fn change_user(
 /// Lists the admin API calls that the client's user may make.
 fn allowed_calls(context: &CommandContext, login: &Login) -> Vec<String> {
     let allowed = |spec: &Spec| {
-        let (container, call) = spec.name.split_once('|')?;
-        let (mut raw, mut ranges) = (Vec::new(), ArgumentRanges::default());
-        resp::write_command(&mut raw, [container, call]);
-        login.user().check(spec, resp::parse_stored(&raw, &mut ranges).ok()?, context.database()).ok()?;
-        Some(call.to_ascii_lowercase())
+        let (_, call) = spec.name.split_once('|')?;
+        login.user().may_call_subcommand(spec.name, context.database()).then(|| call.to_ascii_lowercase())
     };
     commands::rows()
         .filter(|spec| matches!(spec.handler, Handler::Node(NodeCommand::Admin(_))))

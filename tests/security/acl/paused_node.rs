@@ -1,0 +1,36 @@
+//! Commands that have waited in the sockets of a paused node while their user was deleted.
+
+use rustix::process::Signal;
+
+use crate::harness::nodes::{FREE_PORT, Nodes};
+use crate::harness::wire::encode;
+use crate::harness::{Client, Value, wait_for};
+
+/// Returns the nodes, and the reply to `line` if there is one.
+fn send_as_deleted_user(directive: &str, line: &str) -> (Nodes, Option<Value>) {
+    let mut nodes = Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}"), directive]);
+    let mut admin = nodes.client(0);
+    wait_for("a user", || (admin.run("ACL SETUSER ann on nopass ~* +@all") == Value::ok()).then_some(()));
+    let mut ann = Client::connect(nodes.proxy_port(2));
+    wait_for("a login", || (ann.run("AUTH ann any") == Value::ok()).then_some(()));
+    nodes.list[2].process().stop();
+    wait_for("the deletion", || (admin.run("ACL DELUSER ann") == Value::Integer(0)).then_some(()));
+    ann.send(&encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())).expect("it is connected");
+    nodes.list[2].process().signal(Signal::CONT);
+    let reply = ann.reply().ok();
+    (nodes, reply)
+}
+
+#[test]
+fn a_deleted_user_cannot_create_itself_again() {
+    let (nodes, reply) = send_as_deleted_user("acl-strict no", "ACL SETUSER ann on nopass ~* +@all");
+    assert!(reply.as_ref().is_none_or(|reply| reply.is_error("")), "{reply:?}");
+    assert_eq!(nodes.client(0).run("ACL USERS").elements(), [Value::bulk("default")]);
+}
+
+#[test]
+fn a_strict_node_serves_nobody_until_it_has_caught_up() {
+    let (nodes, reply) = send_as_deleted_user("acl-strict yes", "CONFIG SET loglevel debug");
+    assert!(reply.as_ref().is_none_or(|reply| reply.is_error("CLUSTERDOWN")), "{reply:?}");
+    wait_for("a node that serves", || (nodes.client(2).run("PING").text() == "PONG").then_some(()));
+}
