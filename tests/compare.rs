@@ -15,6 +15,7 @@ mod families;
 mod feed;
 mod generator;
 mod loading;
+mod overwrite_events;
 mod proxy;
 mod redis8;
 mod redis8_files;

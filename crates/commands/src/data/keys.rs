@@ -145,10 +145,12 @@ fn move_value(keyspace: &mut Keyspace, from: (&Context, &[u8]), to: (&Context, &
         return;
     }
     if let Some((value, expires_at_ms)) = keyspace.take(from.0, from.1) {
-        keyspace.put_as_new(to.0, to.1, value, expires_at_ms);
-        for (event, (context, key)) in events.into_iter().zip([from, to]) {
-            keyspace.notify(context, EventClass::Generic, event, key);
-        }
+        keyspace.overwrite(to.0, to.1, |keyspace| {
+            keyspace.put_as_new(to.0, to.1, value, expires_at_ms);
+            for (event, (context, key)) in events.into_iter().zip([from, to]) {
+                keyspace.notify(context, EventClass::Generic, event, key);
+            }
+        });
     }
 }
 
@@ -185,9 +187,11 @@ fn copy(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: 
     let found = context.reading(|| keyspace.value(context, from)).filter(|_| replace || !keyspace.exists(&target, to));
     reply.integer(i64::from(found.is_some()));
     if let Some((value, expires_at_ms)) = found {
-        keyspace.put_as_new(&target, to, value, expires_at_ms);
-        keyspace.clear_links(&target, to);
-        keyspace.notify(&target, EventClass::Generic, "copy_to", to);
+        keyspace.overwrite(&target, to, |keyspace| {
+            keyspace.put_as_new(&target, to, value, expires_at_ms);
+            keyspace.clear_links(&target, to);
+            keyspace.notify(&target, EventClass::Generic, "copy_to", to);
+        });
     }
     Ok(())
 }

@@ -35,18 +35,22 @@ pub enum EventClass {
     Module,
     /// `a`: commands for arrays.
     Array,
+    /// `o`: a command has replaced the whole value of a key. `A` does not include it.
+    Overwritten,
+    /// `c`: the new value has another type. `A` does not include it.
+    TypeChanged,
 }
 
 /// The letters of the classes, in the order of [`EventClass`]. The last two select channels.
-const LETTERS: &[u8; 15] = b"g$lshzxetnmdaKE";
+const LETTERS: &[u8; 17] = b"g$lshzxetnmdaocKE";
 /// The bits of `K` and `E`.
-const CHANNELS: u16 = 0b11 << 13;
+const CHANNELS: u32 = 0b11 << 15;
 /// The event classes that the letter `A` (all) stands for.
 const ALL: &[u8] = b"g$lshzxetda";
 
 /// A value of `notify-keyspace-events`: classes of events, and the kinds of channels on which they are published.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct EventClasses(u16);
+pub struct EventClasses(u32);
 
 impl EventClasses {
     /// No events.
@@ -67,7 +71,7 @@ impl EventClasses {
     /// Whether events of a class are published. Always false without `K` or `E`, because then no channel is selected.
     #[inline]
     pub fn contains(self, class: EventClass) -> bool {
-        self.0 & (1 << class as u16) != 0 && self.0 & CHANNELS != 0
+        self.0 & (1 << class as u32) != 0 && self.0 & CHANNELS != 0
     }
 
     /// `K`: whether events are published on `__keyspace@<database>__:<key>`, with the event's name as the message.
@@ -86,7 +90,7 @@ impl EventClasses {
 }
 
 /// The bit of a letter other than `A`.
-fn bit(letter: u8) -> Option<u16> {
+fn bit(letter: u8) -> Option<u32> {
     LETTERS.iter().position(|known| *known == letter).map(|at| 1 << at)
 }
 
@@ -95,7 +99,7 @@ impl Display for EventClasses {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> std::fmt::Result {
         let all = Self::of(ALL);
         let classes = if self.0 & all.0 == all.0 { &b"A"[..] } else { b"g$lshzxetdna" };
-        let shown = classes.iter().chain(b"KEm").filter(|letter| **letter == b'A' || self.has(**letter));
+        let shown = classes.iter().chain(b"ocKEm").filter(|letter| **letter == b'A' || self.has(**letter));
         shown.copied().try_for_each(|letter| write!(formatter, "{}", char::from(letter)))
     }
 }
@@ -117,7 +121,7 @@ pub struct Event {
 mod tests {
     use super::*;
 
-    /// The expected texts are what valkey-server 9.1 shows after CONFIG SET. Only `a` is from Redis 8.8, whose `A` needs it.
+    /// The expected texts are what valkey-server 9.1 shows after CONFIG SET. `a`, `o` and `c` are from Redis 8.8.
     #[test]
     fn letters_are_read_and_shown_as_by_valkey() {
         for (given, shown) in [
@@ -130,6 +134,7 @@ mod tests {
             ("mEKnA", "AKEm"),
             ("xxe", "xe"),
             ("d", "d"),
+            ("EcognK", "gnocKE"),
         ] {
             assert_eq!(
                 EventClasses::parse(given.as_bytes()).map(|classes| classes.to_string()).as_deref(),

@@ -73,6 +73,25 @@ impl Keyspace {
         }
     }
 
+    /// Runs `put`, which gives a key a whole new value. Then reports `overwritten` if the key had a value, and
+    /// `type_changed` if that had another type.
+    #[inline]
+    pub fn overwrite(&mut self, context: &Context, key: &[u8], put: impl FnOnce(&mut Self)) {
+        let is_wanted = |class| self.reported.contains(class);
+        let type_of = |keyspace: &Self| keyspace.inspect(context, key).map(|found| found.type_name().to_owned());
+        let before =
+            if is_wanted(EventClass::Overwritten) || is_wanted(EventClass::TypeChanged) { type_of(self) } else { None };
+        put(self);
+        if let Some(before) = before
+            && let Some(after) = type_of(self)
+        {
+            self.push_event(context.database, EventClass::Overwritten, "overwritten", key);
+            if after != before {
+                self.push_event(context.database, EventClass::TypeChanged, "type_changed", key);
+            }
+        }
+    }
+
     /// Removes a key, which is reported as `del`. Returns whether it existed.
     pub fn delete(&mut self, context: &Context, key: &[u8]) -> bool {
         let was_there = self.remove(context, key);
@@ -102,7 +121,7 @@ impl Keyspace {
             Value::Collection(collection) => collection.value_type().event_class(),
             Value::String(..) => EventClass::String,
         };
-        self.put(context, key, value, None);
+        self.overwrite(context, key, |keyspace| keyspace.put(context, key, value, None));
         self.notify(context, class, name, key);
     }
 }

@@ -159,7 +159,7 @@ impl Keyspace {
 
     /// Finds a key for a command that inspects the keyspace. An expired key counts as absent, but is not recorded for
     /// removal.
-    fn inspect(&self, context: &Context, key: &[u8]) -> Option<Found<'_>> {
+    pub(crate) fn inspect(&self, context: &Context, key: &[u8]) -> Option<Found<'_>> {
         let found = self.find(self.location(context.database, key), key)?;
         Some(found).filter(|found| !context.is_expired(found.record.expires_at_ms))
     }

@@ -90,8 +90,10 @@ pub(super) fn restore(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, 
         }
         Some(value) => {
             k.check_links(key, &value)?;
-            k.put_as_new(context, key, value, expires_at_ms);
-            k.notify(context, EventClass::Generic, "restore", key);
+            k.overwrite(context, key, |k| {
+                k.put_as_new(context, key, value, expires_at_ms);
+                k.notify(context, EventClass::Generic, "restore", key);
+            });
         }
     }
     if let Some(seconds) = options.idle_seconds {

@@ -151,7 +151,7 @@ pub(super) fn set_and_report(
     value: &[u8],
     expiry: ExpiryChange,
 ) {
-    keyspace.set_string(context, key, value, expiry);
+    keyspace.overwrite(context, key, |keyspace| keyspace.set_string(context, key, value, expiry));
     match expiry {
         // The expiry time is in the past, so the key was only removed. The keyspace itself reports the event for the
         // removal.

@@ -99,7 +99,8 @@ pub(super) fn msetex(
             match options.expiry {
                 ExpiryChange::At(expires_at_ms) if expires_at_ms <= context.now_ms => {
                     report_set_and_expired(keyspace, context, key);
-                    keyspace.set_string(context, key, value, options.expiry);
+                    keyspace
+                        .overwrite(context, key, |keyspace| keyspace.set_string(context, key, value, options.expiry));
                 }
                 expiry => set_and_report(keyspace, context, key, value, expiry),
             }
