@@ -82,6 +82,7 @@ fn changes_for_all_nodes_wait_until_a_node_has_joined() {
     for change in CHANGES {
         assert!(Client::connect(proxy_port).call(change).is_error("CLUSTERDOWN"));
     }
+    assert!(early.client().run("CONFIG SET maxmemory 77mb").is_error("CLUSTERDOWN"));
     assert_eq!(Client::connect(proxy_port).run("CONFIG SET proxy-timeout 60000"), Value::ok());
     let mut clients = CHANGES.map(|change| {
         let mut client = Client::connect(proxy_port);

@@ -80,6 +80,12 @@ impl AppliedSettings {
         home.is_home = true;
         // Until a home replica has had settings, `config` shows those of the file.
         let shown = home.applied.clone().or_else(|| had_settings.then(ShardSettings::default));
+        if let Some(shown) = shown.as_ref().filter(|_| had_settings) {
+            let pairs = config.current().shard.to_pairs().into_iter().zip(shown.to_pairs());
+            for ((directive, before), (_, now)) in pairs.filter(|(before, now)| before != now) {
+                tracing::warn!(directive, before, now, "this node has moved to another shard, whose settings apply");
+            }
+        }
         shown.iter().for_each(|settings| config.adopt_shard(settings));
     }
 

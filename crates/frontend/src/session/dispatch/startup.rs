@@ -79,7 +79,7 @@ pub(super) fn needs_cluster(
     use NodeCommand::{Acl, ConfigSet, IndexChange, ModuleChange};
     match spec.handler {
         Handler::Node(Acl(SetUser | DeleteUser | Load) | ModuleChange | IndexChange) => true,
-        Handler::Node(ConfigSet) => proxy.is_proxy_client() && sets_shared_directive(node, client, arguments),
+        Handler::Node(ConfigSet) => sets_shared_directive(node, client, proxy.is_proxy_client(), arguments),
         _ if changes_functions(spec) || spec.is_query() => !client.is_backend(),
         _ => proxy.is_proxy_client() && (is_on_data(spec) || spec.fans_out()),
     }

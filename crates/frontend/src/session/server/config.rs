@@ -59,10 +59,18 @@ impl ConfigChange {
     }
 }
 
-/// Whether a proxy client's CONFIG SET is valid, and applies to all nodes.
-pub(crate) fn sets_shared_directive(node: &Service, client: &Client, arguments: Arguments<'_>) -> bool {
-    let plan = pairs_of(arguments).ok().and_then(|pairs| node.config.plan_for_proxy(&pairs, client.is_local()).ok());
-    plan.is_some_and(|plan| !plan.shared.is_empty())
+/// Whether a CONFIG SET is valid, and changes what the node shares with its shard or, on the proxy port, with all nodes.
+pub(crate) fn sets_shared_directive(
+    node: &Service,
+    client: &Client,
+    is_proxied: bool,
+    arguments: Arguments<'_>,
+) -> bool {
+    let Ok(pairs) = pairs_of(arguments) else { return false };
+    match is_proxied {
+        true => node.config.plan_for_proxy(&pairs, client.is_local()).is_ok_and(|plan| !plan.shared.is_empty()),
+        false => node.config.plan(&pairs, client.is_local()).is_ok_and(|plan| !plan.named_of_shard().is_empty()),
+    }
 }
 
 pub(crate) fn config_get(node: &Service, is_proxy_client: bool, arguments: Arguments<'_>, reply: &mut Reply) {
