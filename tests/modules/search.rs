@@ -278,3 +278,19 @@ fn a_new_master_has_the_index_and_the_proxy_finds_it() {
     assert_eq!(results(proxy), expected);
     run_all(proxy, &["FLUSHALL", CREATE]);
 }
+
+#[test]
+fn a_cursor_ends_when_its_user_loses_keys() {
+    let server = Server::start(&[]);
+    let [mut admin, mut ann] = [(); 2].map(|()| server.client());
+    run_all(&mut admin, &[CREATE, "ACL SETUSER ann on nopass ~item:* +@all"]);
+    (0..5).for_each(|number| drop(admin.run(&format!("HSET item:{number} n {number}"))));
+    run_all(&mut ann, &["AUTH ann any"]);
+    let id = ann.run("FT.AGGREGATE items * LOAD * WITHCURSOR COUNT 1").elements()[1].text();
+    let read = format!("FT.CURSOR READ items {id}");
+    run_all(&mut admin, &["ACL SETUSER ann >password ~other:*"]);
+    assert_eq!(ann.run(&read).elements()[1].text(), id);
+    run_all(&mut admin, &["ACL SETUSER ann resetkeys ~other:*"]);
+    refuses(&mut ann, &read, "NOPERM");
+    refuses(&mut ann, &read, "Cursor not found");
+}

@@ -119,6 +119,13 @@ impl Selector {
         self.keys.readable()
     }
 
+    /// Whether the selector has every pattern and database in which `other` allows reading.
+    pub(crate) fn reads_as_much_as(&self, other: &Self) -> bool {
+        let own = self.readable_keys();
+        let has_keys = self.may_read_all() || other.readable_keys().iter().all(|pattern| own.contains(pattern));
+        has_keys && (self.databases == Databases::All || self.databases == other.databases)
+    }
+
     /// Whether the selector allows subscribing to a channel or a pattern.
     pub(crate) fn may_subscribe(&self, kind: Subscribed, channel: &[u8]) -> bool {
         self.channels.allows(kind, channel)

@@ -287,6 +287,12 @@ impl User {
         self.selectors.iter().filter(allows).flat_map(Selector::readable_keys).collect()
     }
 
+    /// Whether this is the user `before`, and has lost none of its patterns for reading keys.
+    pub fn still_reads_as(&self, before: &Self) -> bool {
+        let is_kept = |old: &Selector| self.selectors.iter().any(|new| new.reads_as_much_as(old));
+        self.name() == before.name() && before.selectors.iter().all(is_kept)
+    }
+
     /// Whether the user may read every key of database 0 that begins with this prefix.
     pub fn may_read_prefix(&self, spec: &Spec, arguments: Arguments<'_>, prefix: &[u8]) -> bool {
         let is_open_ended = |pattern: &[u8]| pattern.ends_with(b"*") && !pattern.ends_with(b"\\*");

@@ -92,7 +92,8 @@ impl QueryHost for Attempt<'_> {
     }
 
     fn open_cursor(&self, cursor: Box<dyn Cursor>, idle_ms: u64) -> QueryOutcome<i64> {
-        let (user, now_ns) = (self.client.summary.lock().user.to_vec(), self.node.clock.monotonic_ns());
+        let user = self.client.summary.lock().rules.clone().expect("a session publishes its user at its start");
+        let now_ns = self.node.clock.monotonic_ns();
         Ok(self.node.queries.cursors.open(
             cursor,
             user,

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use acl::Users;
+use acl::{User, Users};
 use adapters::Transport;
 use parking_lot::Mutex;
 use platform::{DynStream, HangupProbe};
@@ -177,6 +177,8 @@ pub(crate) struct Summary {
     pub(crate) lib_version: String,
     /// The name of the user.
     pub(crate) user: Vec<u8>,
+    /// That user, as the session last saw it.
+    pub(crate) rules: Option<Arc<User>>,
     /// Set if the client connected or logged in while the node's users were provisional.
     pub(crate) early_credential: Option<Credential>,
     pub(crate) database: usize,
@@ -226,6 +228,7 @@ impl Default for Summary {
             lib_name: String::new(),
             lib_version: String::new(),
             user: b"default".to_vec(),
+            rules: None,
             early_credential: None,
             database: 0,
             protocol: 2,

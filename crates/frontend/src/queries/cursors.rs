@@ -1,8 +1,10 @@
 //! The cursors of FT.AGGREGATE, and FT.CURSOR. A cursor holds the rest of a result on the node that has merged it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use acl::User;
 use commands::Cursor;
 use keyspace::parse_integer;
 use parking_lot::Mutex;
@@ -24,10 +26,12 @@ const TOO_MANY: &str =
 
 const NO_MEMORY: &str = "OOM The node has no memory for another cursor: read cursors to their end, or delete them";
 
+const REVOKED: &str = "NOPERM This user has lost permissions for keys since it opened the cursor: run the query again";
+
 struct OpenCursor {
     rows: Box<dyn Cursor>,
-    /// Only this user may read the rows.
-    user: Vec<u8>,
+    /// Only this user may read the rows, and only while it may read their keys.
+    user: Arc<User>,
     idle_ns: u64,
     expires_at_ns: u64,
 }
@@ -41,7 +45,7 @@ impl Cursors {
     pub(crate) fn open(
         &self,
         rows: Box<dyn Cursor>,
-        user: Vec<u8>,
+        user: Arc<User>,
         idle_ms: u64,
         now_ns: u64,
         random: u64,
@@ -85,7 +89,7 @@ impl Cursors {
     }
 
     /// Runs `FT.CURSOR READ|DEL index id [COUNT count]`.
-    pub(crate) fn run(&self, arguments: Arguments<'_>, user: &[u8], now_ns: u64, reply: &mut Reply) {
+    pub(crate) fn run(&self, arguments: Arguments<'_>, user: &User, now_ns: u64, reply: &mut Reply) {
         let is = |position, word: &str| {
             arguments.get(position).is_some_and(|found| found.eq_ignore_ascii_case(word.as_bytes()))
         };
@@ -98,8 +102,9 @@ impl Cursors {
             _ => return reply.error("ERR syntax error: use FT.CURSOR READ index id [COUNT count], or DEL index id"),
         };
         self.remove_expired(now_ns);
-        let taken = self.0.lock().extract_if(id..=id, |_, cursor| cursor.user == user).next();
+        let taken = self.0.lock().extract_if(id..=id, |_, cursor| cursor.user.name() == user.name()).next();
         match (taken, is_read) {
+            (Some((_, cursor)), true) if !user.still_reads_as(&cursor.user) => reply.error(REVOKED),
             (None, true) => reply.error(format!("Cursor not found, id: {id}")),
             (None, false) => reply.error("Cursor does not exist"),
             (Some(_), false) => reply.ok(),

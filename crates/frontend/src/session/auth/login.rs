@@ -87,6 +87,7 @@ impl Login {
                 self.identity.is_authenticated = caught_up.needs_no_login();
             }
         }
+        client.summary.lock().rules = Some(Arc::clone(user));
         (self.identity.user, self.identity.version, self.identity.rules) = (Arc::clone(user), version, OnceCell::new());
         true
     }
@@ -179,6 +180,7 @@ impl Identity {
         let is_early = early_credential.is_some();
         let mut summary = client.summary.lock();
         summary.user = user.name().to_vec();
+        summary.rules = Some(Arc::clone(user));
         summary.early_credential = early_credential;
         Self { user: Arc::clone(user), version, is_authenticated: true, is_early, rules: OnceCell::new() }
     }

@@ -52,7 +52,7 @@ impl Session {
 
     /// Runs FT.CURSOR.
     pub(crate) fn cursor_command(&self, arguments: Arguments<'_>, reply: &mut Reply) {
-        self.node.queries.cursors.run(arguments, self.login.user().name(), self.node.clock.monotonic_ns(), reply);
+        self.node.queries.cursors.run(arguments, self.login.user(), self.node.clock.monotonic_ns(), reply);
     }
 
     pub(crate) async fn finish_query(&self, query: SlowQuery, exchange: &mut Exchange) {
