@@ -3,7 +3,8 @@
 //!
 //! The file [`RECORD`] in `dir` has the line [`HEAD`], and then lines of a name and a value: those of the last start,
 //! followed by those that a command has superseded. All count as unchanged. `CONFIG REWRITE` replaces the lines of each
-//! directive, unless a flag or another file overrides what it has written. A node without the record, such as a new or upgraded one, has no edits.
+//! directive, unless a flag or another file overrides what it has written. A node without the record, such as a new or
+//! upgraded one, has no edits.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -10,7 +10,7 @@ import sys
 
 # Where a document does not show what Redis answers: cell, step, what it shows, what is right, and why.
 WRONG = [
-    ("0.1", "the cell", "7.2.10", "7.2.4", "the version that its author had"),
+    ("0.1", "the cell", "7.2.10", "8.2.3", "the version that its author had"),
     ("3.2", "EXPIRE session:user123:* 1800", "(integer) 3", "(integer) 0", "EXPIRE takes one key, not a pattern"),
     ("3.3", "ZCOUNT rate_limit:user123:api_call 1705315260 1705315320", "(integer) 3", "(integer) 0", "all scores are higher"),
 ]
