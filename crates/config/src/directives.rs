@@ -22,4 +22,3 @@ pub(crate) mod search;
 pub(crate) mod sentinel;
 pub(crate) mod shared;
 pub(crate) mod tls;
-pub(crate) mod version;

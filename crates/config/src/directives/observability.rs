@@ -1,4 +1,4 @@
-//! The directives that control COMMANDLOG, SLOWLOG, LATENCY and INFO latencystats.
+//! The directives that control COMMANDLOG, SLOWLOG, LATENCY, INFO latencystats and the version that is reported.
 //!
 //! The `as` casts in the setters are lossless, because each value is checked against the directive's range first.
 
@@ -112,3 +112,18 @@ pub(crate) const PERCENTILES: Param = Param::new(
     "50 99 99.9",
     "The latency percentiles that INFO latencystats shows.",
 );
+
+pub(crate) const REDIS_VERSION: Param = Param::new(
+    "redis-version",
+    DirectiveScope::Node,
+    ParamKind::Text { get: |s| &s.redis_version, set: |s, v| s.redis_version = v },
+    commands::REDIS_VERSION,
+    "The version of Redis that INFO, HELLO and scripts report. Clients choose their features by it; the server's \
+     behaviour does not change.",
+)
+.checked(check_version)
+.fixed();
+
+fn check_version(text: &str) -> Result<(), &'static str> {
+    shard::version_number(text).map(drop).ok_or("A version has three numbers from 0 to 255, such as 7.2.4")
+}
