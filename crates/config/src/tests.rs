@@ -77,6 +77,7 @@ fn every_value_comes_back_as_it_is_shown() {
             ParamKind::Memory { min, max, .. } => values.extend([min.to_string(), max.to_string()]),
             ParamKind::Choice { words, .. } => values.extend(words.iter().map(|word| (*word).to_owned())),
             ParamKind::Text { .. } if (param.check)("a \"b\" c").is_ok() => values.push("a \"b\" c".to_owned()),
+            ParamKind::Text { .. } if param.name == "redis-version" => values.push("7.0.15".to_owned()),
             ParamKind::Text { .. } => values.push("a-b.c".to_owned()),
             ParamKind::Bytes { .. } => values.push("a \"b\" c".to_owned()),
             ParamKind::Ignored(Form::Integer { min, max }) => values.extend([min.to_string(), max.to_string()]),
