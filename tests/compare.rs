@@ -24,6 +24,7 @@ mod replicas;
 mod rules;
 mod sessions;
 mod stream_state;
+mod subkey_events;
 mod words;
 
 use std::collections::BTreeMap;

@@ -83,7 +83,7 @@ fn call(client: &mut Client, line: &str) -> (Value, String) {
     let mut events: Vec<_> = client.keyspace.take_effects().events;
     let missed = std::mem::take(&mut client.missed).into_iter();
     let database = u8::try_from(client.database).unwrap();
-    events.extend(missed.map(|key| keyspace::Event { class: EventClass::KeyMiss, name: "keymiss", database, key }));
+    events.extend(missed.map(|key| keyspace::Event::new(EventClass::KeyMiss, "keymiss", database, key)));
     let shown = events.iter().map(|event| {
         let letter = char::from(LETTERS[event.class as usize]);
         format!("{letter} {}", shown(event.database.into(), event.name, &event.key))

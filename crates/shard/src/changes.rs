@@ -131,7 +131,7 @@ pub enum KeyStep {
 /// Takes the keys that a read did not find from `context`, and turns them into `keymiss` events.
 pub fn missed_events(context: &Context) -> impl Iterator<Item = Event> + use<> {
     let database = u8::try_from(context.database).expect("there are 16 databases");
-    let event = move |key| Event { class: EventClass::KeyMiss, name: "keymiss", database, key };
+    let event = move |key| Event::new(EventClass::KeyMiss, "keymiss", database, key);
     context.take_missed().into_iter().map(event)
 }
 

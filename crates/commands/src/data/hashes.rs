@@ -180,6 +180,7 @@ fn set_fields(
         let (field, value) = (args.bytes()?, args.bytes()?);
         hash.remove_if_expired(context, field);
         new_count += usize::from(hash.insert(field, value, ExpiryChange::Clear, &settings));
+        hash.report_subkey(field);
     }
     hash.report(&["hset"]);
     Ok(new_count)
@@ -194,6 +195,7 @@ fn hsetnx(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply
     let is_new = !hash.live(context).contains(field);
     if is_new {
         hash.insert(field, value, ExpiryChange::Clear, &settings);
+        hash.report_subkey(field);
         hash.report(&["hset"]);
     }
     reply.integer(i64::from(is_new));
@@ -213,6 +215,7 @@ fn hdel(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: 
         hash.remove_if_expired(context, field);
         if hash.live(context).contains(field) {
             hash.remove(field);
+            hash.report_subkey(field);
             count += 1;
         }
     }
@@ -231,6 +234,7 @@ fn hincrby(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, repl
     hash.remove_if_expired(context, field);
     let sum = hash.live(context).incremented(field, by)?;
     hash.insert(field, &keyspace::format_integer(sum), ExpiryChange::Keep, &settings);
+    hash.report_subkey(field);
     hash.report(&["hincrby"]);
     reply.integer(sum);
     Ok(())
@@ -249,6 +253,7 @@ fn hincrbyfloat(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context,
     hash.remove_if_expired(context, field);
     let sum = hash.live(context).incremented_by_float(field, by)?;
     hash.insert(field, sum.as_bytes(), ExpiryChange::Keep, &settings);
+    hash.report_subkey(field);
     hash.report(&["hincrbyfloat"]);
     reply.bulk(sum);
     Ok(())

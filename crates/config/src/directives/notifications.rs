@@ -18,8 +18,8 @@ pub(crate) const EVENTS: Param = Param::new(
         },
     },
     "",
-    "Which keyspace notifications are published: K for keyspace events, E for keyevent events, plus the event classes \
-     (A for most of them); empty for none.",
+    "Which keyspace notifications are published: K for keyspace events, E for keyevent events, S, T, I or V for the \
+     fields of hashes, plus the event classes (A for most of them); empty for none.",
 );
 
 pub(crate) const TRACKED_KEYS: Param = Param::new(

@@ -38,6 +38,15 @@ pub struct Edit<'a, T: CollectionValue> {
     expired: Option<EventClass>,
     /// The keyspace events to report when the edit ends: see [`Edit::report`].
     events: &'static [&'static str],
+    /// Set once a field is recorded for subkey notifications.
+    subkeys: Option<Box<Subkeys>>,
+}
+
+/// The fields of a hash that the events of an edit concern.
+#[derive(Default)]
+struct Subkeys {
+    expired: Vec<Box<[u8]>>,
+    changed: Vec<Box<[u8]>>,
 }
 
 /// Where the value is stored.
@@ -100,6 +109,7 @@ impl Keyspace {
                 changed: false,
                 expired: None,
                 events: &[],
+                subkeys: None,
             });
         };
         let (value, home) = match found.record.body {
@@ -116,7 +126,17 @@ impl Keyspace {
             _ => return Err(DataError::WrongType),
         };
         let (value, home) = (Some(value), Some(home));
-        Ok(Edit { keyspace: self, location, key, value, home, changed: false, expired: None, events: &[] })
+        Ok(Edit {
+            keyspace: self,
+            location,
+            key,
+            value,
+            home,
+            changed: false,
+            expired: None,
+            events: &[],
+            subkeys: None,
+        })
     }
 }
 
@@ -155,6 +175,9 @@ impl<T: CollectionValue> Edit<'_, T> {
     /// Records a field that is removed because it has expired.
     pub(crate) fn record_expired_field(&mut self, field: &[u8]) {
         self.keyspace.record_expired(self.location, self.key, Some(field));
+        if self.keyspace.reported.wants_subkeys() {
+            self.subkeys.get_or_insert_default().expired.push(field.into());
+        }
     }
 
     /// Adds `count` removed fields to the number of expired fields, and schedules an `hexpired` event of this class.
@@ -170,6 +193,14 @@ impl<T: CollectionValue> Edit<'_, T> {
         self.events = events;
     }
 
+    /// Adds a field to the subkeys of the events of [`Self::report`].
+    #[inline]
+    pub fn report_subkey(&mut self, field: &[u8]) {
+        if self.keyspace.reported.wants_subkeys() {
+            self.subkeys.get_or_insert_default().changed.push(field.into());
+        }
+    }
+
     fn report_end(&mut self, was_there: bool, is_there: bool) {
         if self.expired.is_none() && self.events.is_empty() {
             return;
@@ -178,11 +209,12 @@ impl<T: CollectionValue> Edit<'_, T> {
             // The elements were added with an expiry time in the past.
             self.keyspace.report(self.location, EventClass::New, "new", self.key);
         }
+        let Subkeys { expired, changed } = self.subkeys.take().map(|subkeys| *subkeys).unwrap_or_default();
         if let Some(class) = self.expired {
-            self.keyspace.report(self.location, class, "hexpired", self.key);
+            self.keyspace.report_subkeys(self.location.database, class, "hexpired", self.key, &expired);
         }
         for name in self.events {
-            self.keyspace.report(self.location, T::TYPE.event_class(), name, self.key);
+            self.keyspace.report_subkeys(self.location.database, T::TYPE.event_class(), name, self.key, &changed);
         }
         if !is_there {
             self.keyspace.report(self.location, EventClass::Generic, "del", self.key);

@@ -41,10 +41,12 @@ pub enum EventClass {
     TypeChanged,
 }
 
-/// The letters of the classes, in the order of [`EventClass`]. The last two select channels.
-const LETTERS: &[u8; 17] = b"g$lshzxetnmdaocKE";
-/// The bits of `K` and `E`.
-const CHANNELS: u32 = 0b11 << 15;
+/// The letters of the classes, in the order of [`EventClass`]. The last six select channels.
+const LETTERS: &[u8; 21] = b"g$lshzxetnmdaocKESTIV";
+/// The bits of the letters that select channels.
+const CHANNELS: u32 = 0b11_1111 << 15;
+/// The bits of `S`, `T`, `I` and `V`, whose channels name the fields of a hash.
+const SUBKEY_CHANNELS: u32 = 0b1111 << 17;
 /// The event classes that the letter `A` (all) stands for.
 const ALL: &[u8] = b"g$lshzxetda";
 
@@ -68,23 +70,20 @@ impl EventClasses {
         Self(letters.iter().filter_map(|letter| bit(*letter)).fold(0, |bits, bit| bits | bit))
     }
 
-    /// Whether events of a class are published. Always false without `K` or `E`, because then no channel is selected.
+    /// Whether events of a class are published. Always false if no channel is selected.
     #[inline]
     pub fn contains(self, class: EventClass) -> bool {
         self.0 & (1 << class as u32) != 0 && self.0 & CHANNELS != 0
     }
 
-    /// `K`: whether events are published on `__keyspace@<database>__:<key>`, with the event's name as the message.
-    pub fn by_key(self) -> bool {
-        self.has(b'K')
+    /// Whether events must name the fields that they concern.
+    #[inline]
+    pub(crate) const fn wants_subkeys(self) -> bool {
+        self.0 & SUBKEY_CHANNELS != 0
     }
 
-    /// `E`: whether events are published on `__keyevent@<database>__:<event>`, with the key as the message.
-    pub fn by_name(self) -> bool {
-        self.has(b'E')
-    }
-
-    fn has(self, letter: u8) -> bool {
+    /// Whether the value has this letter, other than `A`.
+    pub fn has(self, letter: u8) -> bool {
         bit(letter).is_some_and(|bit| self.0 & bit != 0)
     }
 }
@@ -99,7 +98,7 @@ impl Display for EventClasses {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> std::fmt::Result {
         let all = Self::of(ALL);
         let classes = if self.0 & all.0 == all.0 { &b"A"[..] } else { b"g$lshzxetdna" };
-        let shown = classes.iter().chain(b"ocKEm").filter(|letter| **letter == b'A' || self.has(**letter));
+        let shown = classes.iter().chain(b"ocKEmSTIV").filter(|letter| **letter == b'A' || self.has(**letter));
         shown.copied().try_for_each(|letter| write!(formatter, "{}", char::from(letter)))
     }
 }
@@ -115,13 +114,28 @@ pub struct Event {
     pub database: u8,
     /// The key.
     pub key: Box<[u8]>,
+    /// The fields of a hash that it concerns; empty for other types, and unless a channel wants them.
+    pub subkeys: Box<[Box<[u8]>]>,
+}
+
+impl Event {
+    /// Creates an event without subkeys.
+    pub fn new(class: EventClass, name: &'static str, database: u8, key: Box<[u8]>) -> Self {
+        Self { class, name, database, key, subkeys: Box::default() }
+    }
+
+    /// The memory that it takes.
+    pub fn bytes(&self) -> usize {
+        let subkey_bytes: usize = self.subkeys.iter().map(|subkey| size_of_val(subkey) + subkey.len()).sum();
+        size_of::<Self>() + self.key.len() + subkey_bytes
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The expected texts are what valkey-server 9.1 shows after CONFIG SET. `a`, `o` and `c` are from Redis 8.8.
+    /// The expected texts are what valkey-server 9.1 shows after CONFIG SET. `aocSTIV` are from Redis 8.8.
     #[test]
     fn letters_are_read_and_shown_as_by_valkey() {
         for (given, shown) in [
@@ -135,6 +149,7 @@ mod tests {
             ("xxe", "xe"),
             ("d", "d"),
             ("EcognK", "gnocKE"),
+            ("VITShmE", "hEmSTIV"),
         ] {
             assert_eq!(
                 EventClasses::parse(given.as_bytes()).map(|classes| classes.to_string()).as_deref(),
@@ -153,6 +168,7 @@ mod tests {
         assert!(!contains("AKE", EventClass::New) && !contains("AKE", EventClass::KeyMiss));
         assert!(contains("AKEn", EventClass::New) && contains("mK", EventClass::KeyMiss));
         assert!(!contains("KE", EventClass::Generic));
-        assert_eq!(EventClasses::of(b"KE").0, CHANNELS);
+        assert_eq!(EventClasses::of(b"KESTIV").0, CHANNELS);
+        assert_eq!(EventClasses::of(b"STIV").0, SUBKEY_CHANNELS);
     }
 }

@@ -40,9 +40,21 @@ impl Keyspace {
 
     #[cold]
     fn push_event(&mut self, database: usize, class: EventClass, name: &'static str, key: &[u8]) {
+        self.report_subkeys(database, class, name, key, &[]);
+    }
+
+    /// Reports an event that concerns these fields of a hash, if its class is enabled.
+    pub(crate) fn report_subkeys(
+        &mut self,
+        database: usize,
+        class: EventClass,
+        name: &'static str,
+        key: &[u8],
+        subkeys: &[Box<[u8]>],
+    ) {
         if self.reported.contains(class) {
             let database = u8::try_from(database).expect("there are 16 databases");
-            self.effects.events.push(Event { class, name, database, key: key.into() });
+            self.effects.events.push(Event { class, name, database, key: key.into(), subkeys: subkeys.into() });
         }
     }
 

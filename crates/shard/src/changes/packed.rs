@@ -1,7 +1,9 @@
 //! The encoding of the changes in a change stream.
 //!
 //! ```text
-//! event   u8 channels (1 by key, 2 by name) | u8 database | u32 length, name | u32 length, key
+//! event   u8 channels (1 K, 2 E) | u8 database | u32 length, name | u32 length, key
+//! subkeys u8 channels (4 S, 8 T, 16 I, 32 V) | u8 database | u32 length, name | u32 length, texts
+//!         texts: the key and then each subkey, as u32 length and bytes
 //! key     u8 0 | u32 length, key                                                   (integers big-endian)
 //!         u8 1                               any key may have changed
 //!         u8 2 | u64 writer | u32 length, key
@@ -9,56 +11,83 @@
 //! In a replica's stream the writer is the id of a client. Between nodes it is the number of a backend connection, and
 //! is sent only to the node that has opened that connection and knows this form.
 //!
+//! Subkeys follow their event. A node that does not know them takes them for an event without a channel.
+//!
 //! Decoding stops at malformed bytes.
 
 use keyspace::{Event, EventClasses};
 
 use super::KeyStep;
 
-const BY_KEY: u8 = 1;
-const BY_NAME: u8 = 2;
+/// The letters of `notify-keyspace-events` that select channels, in the order of their bits.
+const CHANNEL_LETTERS: [u8; 6] = *b"KESTIV";
+/// The bits of the channels that name subkeys.
+const SUBKEY_CHANNELS: u8 = 0b11_1100;
 
 const CHANGED: u8 = 0;
 const ALL_CHANGED: u8 = 1;
 const CHANGED_BY: u8 = 2;
 
 /// A keyspace event, with the channels on which it is published.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notification<'a> {
-    /// Whether it is published on the channel of its key.
-    pub by_key: bool,
-    /// Whether it is published on the channel of its name.
-    pub by_name: bool,
+    channels: u8,
     /// The key's database.
     pub database: u8,
     /// The event's name, such as `set`.
     pub name: &'a [u8],
     /// The key.
     pub key: &'a [u8],
+    /// The fields of a hash that the event concerns.
+    pub subkeys: Vec<&'a [u8]>,
 }
 
 impl<'a> Notification<'a> {
     /// `classes` is the value of `notify-keyspace-events` when the event happened.
     pub fn new(event: &'a Event, classes: EventClasses) -> Self {
-        let (by_key, by_name) = (classes.by_key(), classes.by_name());
-        Self { by_key, by_name, database: event.database, name: event.name.as_bytes(), key: &event.key }
+        let subkeys = event.subkeys.iter().map(|subkey| &subkey[..]).collect();
+        let channels = channels_of(classes) & if event.subkeys.is_empty() { !SUBKEY_CHANNELS } else { u8::MAX };
+        Self { channels, database: event.database, name: event.name.as_bytes(), key: &event.key, subkeys }
     }
 
     /// Decodes the first event of `packed`, and advances past it.
     pub fn unpack(packed: &mut &'a [u8]) -> Option<Self> {
-        let (channels, database) = (*packed.split_off_first()?, *packed.split_off_first()?);
-        let (name, key) = (take_text(packed)?, take_text(packed)?);
-        Some(Self { by_key: channels & BY_KEY != 0, by_name: channels & BY_NAME != 0, database, name, key })
+        let channels = *packed.split_off_first()?;
+        let database = *packed.split_off_first()?;
+        let name = take_text(packed)?;
+        let mut texts = take_text(packed)?;
+        if channels & SUBKEY_CHANNELS == 0 {
+            return Some(Self { channels, database, name, key: texts, subkeys: Vec::new() });
+        }
+        let key = take_text(&mut texts)?;
+        Some(Self { channels, database, name, key, subkeys: std::iter::from_fn(|| take_text(&mut texts)).collect() })
+    }
+
+    /// Whether it is published on the channel that this letter of `notify-keyspace-events` selects.
+    pub fn has_channel(&self, letter: u8) -> bool {
+        CHANNEL_LETTERS.iter().position(|known| *known == letter).is_some_and(|bit| self.channels & (1 << bit) != 0)
     }
 }
 
+fn channels_of(classes: EventClasses) -> u8 {
+    CHANNEL_LETTERS.iter().rev().fold(0, |bits, letter| (bits << 1) | u8::from(classes.has(*letter)))
+}
+
 pub(crate) fn pack_events(events: &[Event], classes: EventClasses) -> Vec<u8> {
-    let channels = (BY_KEY * u8::from(classes.by_key())) | (BY_NAME * u8::from(classes.by_name()));
+    let channels = channels_of(classes);
     let mut packed = Vec::new();
     for event in events {
-        packed.extend([channels, event.database]);
-        put_text(event.name.as_bytes(), &mut packed);
-        put_text(&event.key, &mut packed);
+        let mut put = |channels: u8, text: &[u8]| {
+            packed.extend([channels, event.database]);
+            put_text(event.name.as_bytes(), &mut packed);
+            put_text(text, &mut packed);
+        };
+        put(channels & !SUBKEY_CHANNELS, &event.key);
+        if channels & SUBKEY_CHANNELS != 0 && !event.subkeys.is_empty() {
+            let mut texts = Vec::new();
+            std::iter::once(&event.key).chain(&event.subkeys).for_each(|text| put_text(text, &mut texts));
+            put(channels & SUBKEY_CHANNELS, &texts);
+        }
     }
     packed
 }

@@ -56,7 +56,7 @@ impl Reporting {
     }
 
     fn add_event(&mut self, event: Event) {
-        self.events_bytes += size_of_val(&event) + event.key.len();
+        self.events_bytes += event.bytes();
         if self.events_bytes > EVENTS_BYTES_MAX {
             self.report.are_events_lost = true;
         } else {
@@ -173,8 +173,7 @@ mod tests {
     fn changed(keys: impl IntoIterator<Item = usize>) -> Effects {
         let touched = keys.into_iter().map(|key| TouchedKey { database: 0, key: key.to_string().into_bytes().into() });
         let touched = touched.collect::<Vec<_>>();
-        let event =
-            |key: &TouchedKey| Event { class: EventClass::String, name: "set", database: 0, key: key.key.clone() };
+        let event = |key: &TouchedKey| Event::new(EventClass::String, "set", 0, key.key.clone());
         Effects { events: touched.iter().map(event).collect(), touched, ..Effects::default() }
     }
 

@@ -148,6 +148,7 @@ fn change_expiry(
     let expires_at_ms = match expiry {
         ExpiryChange::At(expires_at_ms) if expires_at_ms <= context.now_ms => {
             hash.remove(field);
+            hash.report_subkey(field);
             hash.report(&["hexpired"]);
             return;
         }
@@ -158,6 +159,7 @@ fn change_expiry(
     // Check first, because a mutable borrow of the hash marks the key as changed.
     if expires_at_ms != current_ms {
         hash.set_expiry(field, expires_at_ms, settings);
+        hash.report_subkey(field);
         hash.report(if expires_at_ms.is_some() { &["hexpire"] } else { &["hpersist"] });
     }
 }
@@ -192,11 +194,12 @@ pub(super) fn hsetex(
         }
         while let (Some(field), Some(value)) = (pairs.next(), pairs.next()) {
             hash.remove_if_expired(context, field);
-            if is_over {
-                change_expiry(&mut hash, field, expiry, context, &settings);
-            } else {
+            if !is_over {
                 hash.insert(field, value, expiry, &settings);
+            } else if hash.live(context).contains(field) {
+                hash.remove(field);
             }
+            hash.report_subkey(field);
         }
         hash.report(match expiry {
             ExpiryChange::At(_) if is_over => &["hset", "hexpire", "hexpired"],
@@ -227,6 +230,7 @@ pub(super) fn hgetdel(
             && hash.live(context).contains(field)
         {
             hash.remove(field);
+            hash.report_subkey(field);
             hash.report(&["hdel"]);
         }
     }

@@ -81,11 +81,13 @@ fn change(
             (Some(_), Some(current_ms)) if !conditions.allow(current_ms, expires_at_ms) => NOT_CHANGED,
             (Some(hash), Some(_)) if expires_at_ms <= context.now_ms => {
                 hash.remove(field);
+                hash.report_subkey(field);
                 hash.report(&["hexpired"]);
                 REMOVED
             }
             (Some(hash), Some(_)) => {
                 hash.set_expiry(field, Some(expires_at_ms), &settings);
+                hash.report_subkey(field);
                 hash.report(&["hexpire"]);
                 CHANGED
             }
@@ -114,6 +116,7 @@ pub(super) fn hpersist(
         reply.integer(match (&mut hash, found) {
             (Some(hash), Some(Some(_))) => {
                 hash.set_expiry(field, None, &settings);
+                hash.report_subkey(field);
                 hash.report(&["hpersist"]);
                 CHANGED
             }
