@@ -514,7 +514,7 @@ pub const PARAMS: &[Param] = &[
         "The node's name in logs; empty for none.",
     )
     .checked(node_name),
-    crate::directives::observability::REDIS_VERSION,
+    observability::REDIS_VERSION,
     location::ZONE,
     location::HOST,
     Param::new(
