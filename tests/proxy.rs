@@ -11,6 +11,7 @@
 //! pipeline_order   which commands of a pipeline wait for those on other shards
 //! pipelines        MULTI and PUBLISH in a pipeline share log entries
 //! pubsub           subscriber counts, sharded channels and keyspace notifications of the whole cluster
+//! statistics       SLOWLOG, INFO commandstats, MONITOR and hot keys cover the commands of proxy clients
 //! stored_replies   replies that are lost with their master; when they are freed; scripts that imitate errors
 //! task_queues      task queues and Django while masters are killed and slots migrate
 //! three_servers    without a cluster, the proxy port of every node behaves like the master
@@ -32,6 +33,7 @@ mod one_server;
 mod pipeline_order;
 mod pipelines;
 mod pubsub;
+mod statistics;
 mod stored_replies;
 mod task_queues;
 mod three_servers;

@@ -1,6 +1,8 @@
 //! Commands, MULTI and scripts whose keys are on several shards. The hash tags `{a}`, `{b}` and `{c}` are on three shards.
 
 mod bank;
+mod groups;
+mod predictions;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

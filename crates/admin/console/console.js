@@ -51,13 +51,24 @@ async function refresh() {
 
 async function search(name, columns) {
   find(`#${name}`).disabled = true;
-  const { keys, gaps } = await call(name).catch((error) => ({ keys: [], gaps: [error.message] }));
+  const found = await call(name).catch((error) => ({ keys: [], gaps: [error.message] }));
+  const { keys, gaps } = found;
   table(`#${name}-found`, keys, { Key: (key) => make("code", "", key.name), ...columns, Node: (key) => key.node }, gaps.join(" "));
   find(`#${name}`).disabled = false;
+  return found;
+}
+
+function drawCrossShard({ cross_shard = [] }) {
+  find("#cross-shard").hidden = !cross_shard.length;
+  table("#cross-shard", cross_shard, {
+    "Crossing shards": (keys) => make("code", "", keys.prefixes),
+    Transactions: (keys) => number(keys.transactions),
+    "With a hash tag": (keys) => make("code", "", keys.with_hash_tag),
+  });
 }
 
 find("#rebalance").onclick = () => change("rebalance", {});
-find("#hotkeys").onclick = () => search("hotkeys", { µs: (key) => number(key.amount) });
+find("#hotkeys").onclick = () => search("hotkeys", { µs: (key) => number(key.amount) }).then(drawCrossShard);
 find("#bigkeys").onclick = () => search("bigkeys", { Type: (key) => key.kind, Size: (key) => size(key.amount) });
 // A new page forgets the login and all that it has shown.
 find("#change-user").onclick = () => location.assign("?login");

@@ -8,10 +8,12 @@ use commands::{QueryHost, Spec};
 use platform::tasks::LocalFuture;
 use proxy::context::BackendContext;
 use proxy::host::{BackendClient, ClientHost, ProxyClient};
+use raft::Clock;
 use resp::Arguments;
-use shard::{NodeSubscribers, PubSubMessage, Revoked, UnblockReason};
+use shard::{CallLog, NodeSubscribers, PubSubMessage, Revoked, Tally, UnblockReason};
 
 use crate::auth::acl_log::AclRefusals;
+use crate::client::monitors::script_lines;
 use crate::client::registry::{Client, Clients, WaitsOn, end_once};
 use crate::notifier::Notifier;
 use crate::pubsub::PubSub;
@@ -47,11 +49,12 @@ impl ClientHost for NodeClients {
     }
 }
 
-/// A client whose commands are being forwarded, with the Pub/Sub state of its I/O thread.
+/// A client whose commands are being forwarded, with the Pub/Sub state and the statistics of its I/O thread.
 pub(crate) struct ForwardingClient {
     pub(crate) node: Arc<Service>,
     pub(crate) client: Arc<Client>,
     pub(crate) pubsub: Rc<PubSub>,
+    pub(crate) tally: Arc<Tally>,
 }
 
 impl ProxyClient for ForwardingClient {
@@ -61,6 +64,25 @@ impl ProxyClient for ForwardingClient {
 
     fn address(&self) -> &str {
         &self.client.address
+    }
+
+    fn io_thread(&self) -> u16 {
+        self.pubsub.io
+    }
+
+    fn tally(&self) -> &Tally {
+        &self.tally
+    }
+
+    fn show_script_calls(&self, calls: &CallLog) {
+        let monitors = &self.node.notifier.monitors;
+        if monitors.is_any() {
+            monitors.send(&script_lines(self.node.clock.wall_us(), calls));
+        }
+    }
+
+    fn record_publish(&self) {
+        self.client.record_publish();
     }
 
     fn held_bytes(&self) -> u64 {

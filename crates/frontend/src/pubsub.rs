@@ -66,7 +66,7 @@ type Name = Arc<[u8]>;
 /// The Pub/Sub state of one I/O thread: its subscribers, and what it needs to publish. Never leaves the thread.
 pub(crate) struct PubSub {
     /// The number of the thread.
-    io: u16,
+    pub(crate) io: u16,
     subscriber_index: Arc<SubscriberIndex>,
     broadcast: Arc<Broadcast>,
     subscribers: RefCell<Registry>,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use shard::TransactionId;
 use topology::{NodeId, ShardId};
 
 use crate::message::Request;
@@ -22,6 +23,8 @@ pub struct BackendLinks {
     pub(crate) client: u64,
     /// The shards that the client has used, each with its connection unless that has ended.
     used: BTreeMap<ShardId, Option<BackendLink>>,
+    /// For each shard: the last group in which the client has written there, since its last WAIT.
+    pub(crate) group_commits: BTreeMap<ShardId, TransactionId>,
     /// The client's WATCH.
     pub watch: Option<Watch>,
     /// Its scripts that have needed several shards.
@@ -40,7 +43,7 @@ impl BackendLinks {
     /// Creates the set for a client. No connection is opened yet.
     pub fn new(node: &Arc<ProxyNode>, client: u64) -> Self {
         let (used, spanning_scripts) = (BTreeMap::new(), SpanningScripts::default());
-        Self { node: Arc::clone(node), client, used, watch: None, spanning_scripts }
+        Self { node: Arc::clone(node), client, used, group_commits: BTreeMap::new(), watch: None, spanning_scripts }
     }
 
     /// Creates a second set of connections for the same client.
@@ -72,6 +75,15 @@ impl BackendLinks {
     /// Whether the client has sent commands to this shard.
     pub fn has_used(&self, shard: ShardId) -> bool {
         self.used.contains_key(&shard)
+    }
+
+    /// Records the transaction and the shards of a group in which the client was a member.
+    pub(crate) fn record_group_commit(&mut self, written: Option<&(TransactionId, Vec<ShardId>)>) {
+        let Some((id, shards)) = written else { return };
+        for &shard in shards {
+            self.used.entry(shard).or_default();
+            self.group_commits.insert(shard, *id);
+        }
     }
 
     /// Ends the connection for a shard, if there is one.

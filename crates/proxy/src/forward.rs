@@ -17,6 +17,7 @@
 //! [`order`] decides which other commands wait for a later round.
 
 mod coordinate;
+mod grouping;
 mod order;
 mod query;
 
@@ -56,7 +57,7 @@ pub const NOT_SENT: &str = "ERR an earlier reply exceeds the limits of the clien
 const SELECT_IN_TRANSACTION: &str =
     "ERR SELECT inside a transaction on proxy-port needs a newer version on the master: upgrade all nodes first";
 
-/// How long INFO waits for the key counts of the shards, if the client has also asked for other sections.
+/// How long INFO and SLOWLOG wait for a shard, so that monitoring goes on in an outage.
 const INFO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Forwards one batch of a proxy client's commands, and retries those that have not run.
@@ -87,6 +88,8 @@ pub struct Forwarder {
     pub has_dropped_reply: bool,
     /// The value of `proxy-split-commands`.
     pub splits: bool,
+    /// The client has CLIENT TRACKING on, in any mode.
+    pub is_tracking: bool,
     /// The user of the client's scripts, if that user is restricted.
     pub caller: Caller,
 }
@@ -123,7 +126,10 @@ impl Forwarder {
     /// Forwards all commands, and writes their replies. `seed` is for the choice of RANDOMKEY.
     pub async fn run(&mut self, seed: u64, reply: &mut Reply) {
         let began_ns = self.node.clock.monotonic_ns();
-        let needs_shards = self.forward_queue.items.iter().any(|item| !item.works_without_shards());
+        if !self.links.group_commits.is_empty() {
+            Box::pin(self.maybe_repeat_group_commits()).await;
+        }
+        let needs_shards = self.forward_queue.items.iter().any(|item| !item.is_for_monitoring());
         let patience = &Patience::new(if needs_shards { self.timeout } else { self.timeout.min(INFO_TIMEOUT) });
         let mut query_began = Instant::now();
         let mut held_before = None;

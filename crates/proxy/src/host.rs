@@ -5,7 +5,7 @@ use std::sync::Arc;
 use commands::{QueryHost, Spec};
 use platform::tasks::LocalFuture;
 use resp::Arguments;
-use shard::{NodeSubscribers, PubSubMessage, Revoked, UnblockReason};
+use shard::{CallLog, NodeSubscribers, PubSubMessage, Revoked, Tally, UnblockReason};
 
 use crate::context::BackendContext;
 
@@ -29,6 +29,14 @@ pub trait ProxyClient {
     fn id(&self) -> u64;
     /// Its address, as in CLIENT LIST.
     fn address(&self) -> &str;
+    /// The number of its I/O thread.
+    fn io_thread(&self) -> u16;
+    /// The command statistics of that thread.
+    fn tally(&self) -> &Tally;
+    /// Shows the commands that a script has called to the node's monitors.
+    fn show_script_calls(&self, calls: &CallLog);
+    /// Records that another client has published messages for it.
+    fn record_publish(&self);
     /// The memory that the node holds for it.
     fn held_bytes(&self) -> u64;
     /// Records that memory. The node may then evict clients, also this one.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 /// The header of the section.
-const HEADER: &str = "# Keyspace\r\n";
+pub(crate) const HEADER: &str = "# Keyspace\r\n";
 
 /// The key counts of one database, summed over the shards.
 #[derive(Default)]
@@ -13,21 +13,6 @@ struct Counts {
     expiring: u64,
     ttls_ms: u128,
     hashes: u64,
-}
-
-/// Whether the text of INFO contains the section Keyspace.
-pub fn is_shown(info: &str) -> bool {
-    info.contains(HEADER)
-}
-
-/// Whether the text of INFO contains a section other than Keyspace.
-pub(crate) fn has_other_sections(info: &str) -> bool {
-    info.lines().filter(|line| line.starts_with("# ")).count() > 1
-}
-
-/// Replaces the section Keyspace of the INFO text `info`. An empty section would say that there are no keys.
-pub(crate) fn unavailable(info: &str) -> String {
-    info.replacen(HEADER, "# Unavailable\r\nunavailable_sections:keyspace\r\n", 1)
 }
 
 /// Sums the shards' replies to INFO KEYSPACE, and inserts the totals into the INFO text `info`.
@@ -76,7 +61,6 @@ mod tests {
                    db2:keys=1,expires=0,avg_ttl=0,keys_with_volatile_items=0\r\n";
         let info =
             |lines| format!("# Cluster\r\ncluster_enabled:0\r\n\r\n# Keyspace\r\n{lines}\r\n# Raft\r\nraft_role:x\r\n");
-        assert!(is_shown(&info("")));
         assert_eq!(filled(&info(""), &[one, other]), info(sum));
         assert_eq!(filled(&info(""), &[b"$0\r\n\r\n"]), info(""));
     }

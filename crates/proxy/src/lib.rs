@@ -21,12 +21,15 @@
 //! `exactly_once.rs` in the `shard` crate explains why each write runs exactly once.
 
 pub mod backend;
+mod command_log;
+pub mod command_stats;
 mod compat;
 pub mod connections;
 pub mod context;
 pub mod forward;
 pub mod host;
-pub mod key_counts;
+pub mod info;
+mod key_counts;
 pub mod merge;
 pub mod message;
 mod node;

@@ -7,7 +7,8 @@ use resp::{Reply, ReplyEnds};
 use shard::exec_abort;
 use slot::Slot;
 
-use crate::key_counts;
+use crate::command_log;
+use crate::info::LocalInfo;
 
 /// How the replies to the parts of a split command are merged. Where the parts can fail independently, the first
 /// error is the reply.
@@ -44,9 +45,15 @@ pub enum Merge {
     EndOfScan,
     /// The reply to EXEC, taken from the replies to MULTI, the queued commands and EXEC.
     Transaction,
-    /// The proxy node's own INFO text, completed with the key counts of all shards. Without replies, the text says
-    /// that the counts are unknown.
-    Info(String),
+    /// The proxy node's own INFO text, completed by all leaders. Without replies, the text names the missing sections.
+    Info(Box<LocalInfo>),
+    /// The newest entries of the nodes' command logs.
+    CommandLog {
+        /// The entries of the proxy's node.
+        local: Bytes,
+        /// How many entries are shown; `None` if the reply is their number.
+        count_max: Option<usize>,
+    },
 }
 
 impl From<ReplyMerge> for Merge {
@@ -105,10 +112,14 @@ impl Merge {
             (Self::Greatest, None) => write_reduced(replies, i64::max, reply),
             (Self::Random, None) => write_random(replies, seed, reply),
             (Self::Page { bound }, None) => replies.iter().for_each(|one| write_page(one, *bound, reply)),
-            (Self::Info(text), None) if replies.is_empty() => reply.verbatim(b"txt", key_counts::unavailable(text)),
-            (Self::Info(text), None) => {
-                let shards: Vec<&[u8]> = replies.iter().map(|one| &one[..]).collect();
-                reply.verbatim(b"txt", key_counts::filled(text, &shards));
+            (Self::Info(local), None) if replies.is_empty() => reply.verbatim(b"txt", local.without_leaders()),
+            (Self::Info(local), None) => reply.verbatim(b"txt", local.completed(replies)),
+            (Self::CommandLog { local, count_max }, None) => {
+                let entries = command_log::merged(replies.iter().chain([local]));
+                match count_max {
+                    Some(count_max) => command_log::write_newest(&entries, *count_max, reply),
+                    None => reply.count(entries.len()),
+                }
             }
             (Self::Query(raw), None) => {
                 let mut ranges = resp::ArgumentRanges::default();

@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use commands::{DatabaseUse, Flags, Handler, Spec};
+use commands::{DatabaseUse, Flags, Handler, NodeCommand, Spec};
 use control::ShardMap;
 use resp::{ArgumentRanges, Protocol, Reply, parse_stored};
 use shard::{NodeMemory, Transit, TransitClaim};
 use slot::Slot;
 
-use crate::key_counts;
 use crate::merge::Merge;
 use crate::plan::{Destination, Part, Plan, any_slot, plan, plan_on_shards};
 use crate::spanning_scripts::SpanningScripts;
@@ -161,7 +160,12 @@ impl ForwardQueue {
 impl QueuedForward {
     /// Whether the command has a reply even if a shard is unavailable: INFO with other sections than Keyspace.
     pub(crate) fn works_without_shards(&self) -> bool {
-        matches!(&self.plan.merge, Merge::Info(text) if key_counts::has_other_sections(text))
+        matches!(&self.plan.merge, Merge::Info(local) if local.has_other_sections())
+    }
+
+    /// Whether the command must not wait long for a shard, because it tells operators about an outage.
+    pub(crate) fn is_for_monitoring(&self) -> bool {
+        self.works_without_shards() || matches!(self.spec.handler, Handler::Node(NodeCommand::Observe(_)))
     }
 
     pub(crate) fn is_answered(&self) -> bool {
@@ -207,7 +211,10 @@ impl QueuedForward {
             self.plan.merge,
             Merge::Least | Merge::Greatest | Merge::Random | Merge::Info(_) | Merge::Query(_)
         );
-        if is_on_all || *to == Destination::Coordinator {
+        if is_on_all
+            || matches!(self.spec.handler, Handler::Node(NodeCommand::Observe(_)))
+            || *to == Destination::Coordinator
+        {
             return;
         }
         let mut ranges = ArgumentRanges::default();

@@ -7,6 +7,8 @@
 //!    shards becomes several commands, according to its [`strategy`]. A [`script`] runs here.
 //! 3. The attempt validates what it has read, or commits what it has written. Until then its replies mean nothing.
 //!
+//! Transactions on the same keys commit as one [`group`], and a [`prediction`] saves most round trips of a script.
+//!
 //! The [`sender`] passes each [`step`] to a backend connection, where `connection/participant.rs` runs it. A [`blocking`]
 //! command waits between two transactions. [`recovery`] finishes the transactions whose coordinator has failed.
 
@@ -14,8 +16,11 @@ mod attempt;
 pub(crate) mod blocking;
 mod command;
 pub(crate) mod coordinator;
-mod execute;
+pub(crate) mod execute;
+pub(crate) mod group;
+mod hash_tags;
 mod moves;
+pub(crate) mod prediction;
 pub mod recovery;
 mod script;
 mod script_cache;
@@ -30,6 +35,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use self::group::Member;
 use crate::watch::Watch;
 
 /// The most keys that one transaction may use.
@@ -59,6 +65,9 @@ pub(crate) enum Work<'a> {
     Command(Bytes),
     /// The RESP arrays from MULTI to EXEC, or of a part of a pipeline, and the watched keys.
     Multi(Bytes, Option<&'a mut Watch>),
+    /// The transactions of several clients. The reply is the sequence of their replies; the last members may have none,
+    /// and then have not run.
+    Group(&'a [Member]),
 }
 
 /// Why an attempt has ended without a result. Except with [`Stop::Uncertain`], it has no effect.
@@ -72,6 +81,12 @@ pub(crate) enum Stop {
     LateShard,
     /// A script needs more than its share of the memory for scripts.
     NeedsMemory,
+    /// A script has run with a reply that its command then did not get.
+    Mispredicted,
+    /// SCRIPT KILL has ended a script of this client, which gets this error.
+    Killed(u64, Bytes),
+    /// A group must not commit, because a blocked client has to be served between two members.
+    BlockedClient,
     /// A shard has no leader, or no longer has a slot. Holds the error reply, if the cause is another one.
     Unavailable(Option<Bytes>),
     /// The client gets this error reply.

@@ -1,11 +1,15 @@
 //! What the coordinators of one node share.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use parking_lot::Mutex;
 use shard::{Functions, TransactionId};
 use tokio::sync::Semaphore;
+
+use crate::transaction::group::Lines;
+use crate::transaction::prediction::Predictor;
 
 /// The most scripts that run on this node's proxy at once. Each has its own VM.
 pub(crate) const SCRIPTS_MAX: usize = 64;
@@ -20,6 +24,12 @@ pub struct TransactionState {
     pub conflicts: AtomicU64,
     /// How many prepared transactions this node has finished without their coordinator.
     pub recovered: AtomicU64,
+    /// How many transactions have committed in a group with others.
+    pub grouped: AtomicU64,
+    /// How many attempts have ended because a reply to a script was mispredicted.
+    pub mispredictions: AtomicU64,
+    pub(crate) lines: Arc<Lines>,
+    pub(crate) predictor: Predictor,
     pub(crate) scripts: Semaphore,
     /// The function libraries that a shard has sent last.
     pub(crate) functions: Mutex<Option<Functions>>,
@@ -34,6 +44,10 @@ impl Default for TransactionState {
             completed: AtomicU64::new(0),
             conflicts: AtomicU64::new(0),
             recovered: AtomicU64::new(0),
+            grouped: AtomicU64::new(0),
+            mispredictions: AtomicU64::new(0),
+            lines: Arc::default(),
+            predictor: Predictor::default(),
             scripts: Semaphore::new(SCRIPTS_MAX),
             functions: Mutex::default(),
             finished: Mutex::default(),

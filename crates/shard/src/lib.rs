@@ -138,8 +138,8 @@ pub use state::settings::{EvictionPolicy, Fsync, ShardSettings};
 pub use state::users::{SharedUsers, USERS_CHANGED};
 pub use state_machine::{BlockingRead, FeedCopy, LocalWrite, OnSettings, StateMachine, entry_check};
 pub use stats::{
-    CommandLog, Distribution, ExecutedCommand, Histogram, HotKeysOptions, HotKeysReport, IoCounters, ScriptAudit,
-    ScriptDeniedHook, Stats, StatsHooks, Tally, Totals, vm_bytes,
+    CommandLog, CrossShardKeys, Distribution, ExecutedCommand, Histogram, HotKeysOptions, HotKeysReport, IoCounters,
+    ScriptAudit, ScriptDeniedHook, Stats, StatsHooks, Tally, Totals, vm_bytes,
 };
 pub use transaction::codec::{Field, take_database, take_field};
 pub use transaction::history::{TransactionEvent, TransactionHistory, TransactionStep};

@@ -32,7 +32,7 @@ pub(crate) use command_log::TruncationLimits;
 use errors::ErrorCounts;
 pub use histogram::{Distribution, Histogram};
 pub(crate) use hot_keys::HotKeys;
-pub use hot_keys::{HotKeysOptions, HotKeysReport};
+pub use hot_keys::{CrossShardKeys, HotKeysOptions, HotKeysReport};
 pub(crate) use latency::Latency;
 pub use tally::{Tally, Totals};
 pub(crate) use vm_memory::record_vm_bytes;
@@ -308,13 +308,19 @@ impl Stats {
 
     /// Counts a command that has run. `now_ms` is called only if a log, LATENCY or HOTKEYS records the command.
     pub fn ran(&self, tally: &Tally, ran: &ExecutedCommand<'_>, now_ms: impl Fn() -> u64) {
+        if self.hot_keys.is_active() {
+            self.hot_keys.ran(ran, now_ms());
+        }
+        self.count(tally, ran, now_ms);
+    }
+
+    /// Like [`Self::ran`], without HOTKEYS. That samples a transaction across shards where its writes are applied.
+    #[inline]
+    pub fn count(&self, tally: &Tally, ran: &ExecutedCommand<'_>, now_ms: impl Fn() -> u64) {
         let failed = ran.reply.first() == Some(&b'-');
         tally.called(ran.position, ran.nanoseconds, failed);
         if failed {
             self.error(ran.reply);
-        }
-        if self.hot_keys.is_active() {
-            self.hot_keys.ran(ran, now_ms());
         }
         let is_slow = |time: u64| self.slow.wants(time / 1000) || self.latency.wants(time);
         if ran.nanoseconds.is_some_and(is_slow)

@@ -133,7 +133,15 @@ pub(super) fn activity(activity: &RecentActivity) -> String {
 
 pub(super) fn hot_keys(found: &Keys) -> String {
     let rows = found.keys.iter().map(|key| vec![key.amount.to_string(), key.node.clone(), key.name.clone()]);
-    table("MICROSECONDS NODE KEY", rows) + &found.gaps.join("\n")
+    let mut text = table("MICROSECONDS NODE KEY", rows);
+    if !found.cross_shard.is_empty() {
+        let rows = found.cross_shard.iter();
+        let rows =
+            rows.map(|keys| vec![keys.transactions.to_string(), keys.prefixes.clone(), keys.with_hash_tag.clone()]);
+        text += "\nThese keys are in transactions across shards. With a hash tag they would be on one shard:\n";
+        text += &table("TRANSACTIONS PREFIXES WITH-HASH-TAG", rows);
+    }
+    text + &found.gaps.join("\n")
 }
 
 pub(super) fn big_keys(found: &Keys) -> String {

@@ -722,6 +722,24 @@ pub struct Keys {
     /// Why some keys were not examined.
     #[prost(string, repeated, tag = "2")]
     pub gaps: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For hot keys: the keys of the transactions across shards that the members have coordinated, the most frequent first.
+    #[prost(message, repeated, tag = "3")]
+    pub cross_shard: ::prost::alloc::vec::Vec<CrossShardPrefix>,
+}
+/// Keys whose transactions cross shards.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CrossShardPrefix {
+    /// The prefixes of the keys, separated by spaces. `*` stands for an id.
+    #[prost(string, tag = "1")]
+    pub prefixes: ::prost::alloc::string::String,
+    /// The same prefixes with a hash tag that puts the keys on one shard.
+    #[prost(string, tag = "2")]
+    pub with_hash_tag: ::prost::alloc::string::String,
+    /// How many such transactions have run.
+    #[prost(uint64, tag = "3")]
+    pub transactions: u64,
 }
 /// A hot key or a big key.
 #[derive(serde::Serialize, serde::Deserialize)]

@@ -57,13 +57,21 @@ async fn keys(
     for (address, answer) in
         ask_all(node, &question(KeysRequest { count, seconds }), Duration::from_secs(seconds.into())).await?
     {
-        let Keys { keys, gaps } =
-            answer.unwrap_or_else(|why| Keys { keys: Vec::new(), gaps: vec![why.message().to_owned()] });
+        let Keys { keys, gaps, cross_shard } =
+            answer.unwrap_or_else(|why| Keys { gaps: vec![why.message().to_owned()], ..Keys::default() });
+        for found in cross_shard {
+            match all.cross_shard.iter_mut().find(|known| known.with_hash_tag == found.with_hash_tag) {
+                Some(known) => known.transactions += found.transactions,
+                None => all.cross_shard.push(found),
+            }
+        }
         all.keys.extend(keys.into_iter().map(|key| Key { node: address.clone(), ..key }));
         all.gaps.extend(gaps.iter().map(|why| format!("{address}: {why}")));
     }
     all.keys.sort_by_key(|key| Reverse(key.amount));
     all.keys.truncate(count as usize);
+    all.cross_shard.sort_by_key(|found| Reverse(found.transactions));
+    all.cross_shard.truncate(count as usize);
     Ok(all)
 }
 

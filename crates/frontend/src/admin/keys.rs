@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use admin_api::{Key, Keys, KeysRequest};
+use admin_api::{CrossShardPrefix, Key, Keys, KeysRequest};
 use keyspace::{Context, DATABASE_COUNT, SCAN_DONE};
 use raft::Clock;
 use shard::{Data, HotKeysOptions};
@@ -27,9 +27,14 @@ pub(super) async fn hot(node: &Service, request: KeysRequest) -> CallResult<Keys
         return Err("ERR a search for hot keys is already running: wait for it, or send HOTKEYS STOP".into());
     }
     tokio::time::sleep(Duration::from_millis(duration_ms)).await;
-    let found = hot_keys.found(node.clock.wall_ms()).map(|found| found.by_time()).unwrap_or_default();
-    let keys = found.into_iter().map(|(name, amount)| Key { name: shown(&name), amount, ..Key::default() });
-    Ok(Keys { keys: keys.collect(), gaps: Vec::new() })
+    let Some(found) = hot_keys.found(node.clock.wall_ms()) else { return Ok(Keys::default()) };
+    let cross_shard = found.crossings().into_iter().map(|(keys, transactions)| CrossShardPrefix {
+        prefixes: shown(&keys.prefixes),
+        with_hash_tag: shown(&keys.tagged),
+        transactions,
+    });
+    let keys = found.by_time().into_iter().map(|(name, amount)| Key { name: shown(&name), amount, ..Key::default() });
+    Ok(Keys { keys: keys.collect(), gaps: Vec::new(), cross_shard: cross_shard.collect() })
 }
 
 /// Finds the largest keys by scanning the shards that this node leads.
@@ -39,7 +44,8 @@ pub(super) async fn big(node: &Service, request: KeysRequest) -> Keys {
         let (mut database, mut cursor) = (0, SCAN_DONE);
         while database < DATABASE_COUNT {
             if Instant::now() >= until {
-                return Keys { keys, gaps: vec![format!("{} seconds were not enough for all keys", request.seconds)] };
+                let gaps = vec![format!("{} seconds were not enough for all keys", request.seconds)];
+                return Keys { keys, gaps, ..Keys::default() };
             }
             if let Some(data) = replica.shard.data.read_within(until - Instant::now()).await {
                 cursor = scan(&data, database, cursor, &mut keys, request.count as usize);
@@ -48,7 +54,7 @@ pub(super) async fn big(node: &Service, request: KeysRequest) -> Keys {
             tokio::time::sleep(PAUSE).await;
         }
     }
-    Keys { keys, gaps: Vec::new() }
+    Keys { keys, ..Keys::default() }
 }
 
 /// Scans one page of keys. Keeps the `count` biggest keys, and returns the next cursor.

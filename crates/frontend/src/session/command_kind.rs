@@ -1,6 +1,6 @@
 //! Predicates that classify commands, shared by several modules of the session.
 
-use commands::{Handler, ScriptCommand, SessionCommand, Spec};
+use commands::{Handler, NodeCommand, ScriptCommand, SessionCommand, Spec};
 
 pub(super) fn is_exec(spec: &Spec) -> bool {
     matches!(spec.handler, Handler::Session(SessionCommand::Exec))
@@ -30,4 +30,13 @@ pub(crate) fn is_on_data(spec: &Spec) -> bool {
 pub(super) fn changes_functions(spec: &Spec) -> bool {
     use ScriptCommand::{FunctionDelete, FunctionFlush, FunctionLoad, FunctionRestore};
     matches!(spec.handler, Handler::Script(FunctionLoad | FunctionDelete | FunctionFlush | FunctionRestore))
+}
+
+/// Whether a proxy client's own session counts a command in the statistics, although its backend connections run it too.
+pub(super) const fn is_counted_by_proxy(spec: &Spec) -> bool {
+    matches!(
+        spec.handler,
+        Handler::Session(SessionCommand::Multi | SessionCommand::Select)
+            | Handler::Node(NodeCommand::Info | NodeCommand::Observe(_))
+    )
 }

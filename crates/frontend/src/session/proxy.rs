@@ -15,6 +15,7 @@
 
 pub(crate) mod backend;
 mod refusals;
+mod statistics;
 mod transaction;
 
 use std::rc::Rc;
@@ -27,16 +28,14 @@ use control::ShardMap;
 use proxy::connections::BackendLinks;
 use proxy::context::{ClientContext, RequestContext};
 use proxy::forward::Forwarder;
-use proxy::key_counts;
 use proxy::merge::Merge;
 use proxy::plan::{self, Destination, Part, Plan};
 use proxy::queue::{Effect, ForwardQueue};
-use resp::{ArgumentRanges, Arguments, Protocol, Reply, parse_stored};
+use resp::{ArgumentRanges, Arguments, Protocol, parse_stored};
 use shard::{NODE_OOM, WAITERS_OOM, WaiterClaim};
 use slot::Slot;
 use topology::ShardId;
 
-use super::info::info;
 use super::{BlockingCommand, Exchange, Next, Session, proxy_only};
 use crate::client::registry::Client;
 use crate::proxy_host::ForwardingClient;
@@ -128,7 +127,9 @@ impl Session {
                 self.proxy.forget_watch();
                 None
             }
-            Handler::Node(NodeCommand::Info) => self.forward_info(spec, arguments, exchange),
+            Handler::Node(NodeCommand::Info | NodeCommand::Observe(_)) => {
+                self.forward_statistics(spec, arguments, exchange)
+            }
             Handler::Node(NodeCommand::Wait | NodeCommand::WaitAof) => {
                 Some(self.forward_wait(spec, arguments, exchange))
             }
@@ -236,33 +237,6 @@ impl Session {
         self.node.notifier.tracking.remember(self.client.id, positions.filter_map(|position| arguments.get(position)));
     }
 
-    /// Queues INFO. Returns `None` if the command needs no shard.
-    fn forward_info(&mut self, spec: &'static Spec, arguments: Arguments<'_>, exchange: &mut Exchange) -> Option<Next> {
-        if exchange.must_wait() {
-            return Some(Next::Replies);
-        }
-        let plan = self.plan_info(arguments)?;
-        exchange.commands += 1;
-        self.profile.set_last_command(Some(spec));
-        exchange.forward_queue.push(spec, plan, Effect::None);
-        self.show(spec, arguments);
-        Some(Next::Command)
-    }
-
-    /// Plans INFO for a proxy client: this node's own text, plus the key counts of all shards. Returns `None` if the
-    /// client has not asked for the section Keyspace.
-    fn plan_info(&self, arguments: Arguments<'_>) -> Option<Plan> {
-        let mut local = Reply::new(Protocol::Resp2);
-        info(&self.node, &self.client, &self.replica, self.proxy.is_proxy_client(), arguments, &mut local);
-        let text = String::from_utf8(local.into_bytes()).ok()?;
-        let (_, text) = text.trim_end().split_once("\r\n")?;
-        let text = format!("{text}\r\n");
-        let shard_map = self.shard_map().filter(|_| key_counts::is_shown(&text))?;
-        let mut raw = Vec::new();
-        resp::write_command(&mut raw, [&b"INFO"[..], b"keyspace"]);
-        Some(Plan::on_all(&raw, &shard_map, Merge::Info(text)))
-    }
-
     /// Queues WAIT or WAITAOF.
     fn forward_wait(&mut self, spec: &'static Spec, arguments: Arguments<'_>, exchange: &mut Exchange) -> Next {
         if exchange.must_wait() {
@@ -305,6 +279,7 @@ impl Session {
                 node: Arc::clone(&self.node),
                 client: Arc::clone(&self.client),
                 pubsub: Rc::clone(self.subscriptions.pubsub()),
+                tally: Arc::clone(&self.record.stats.tally),
             }),
             links: self.proxy.links.take().expect("only proxy clients forward commands, one batch at a time"),
             forward_queue,
@@ -317,6 +292,7 @@ impl Session {
             reply_bytes_max: None,
             has_dropped_reply: false,
             splits: self.proxy.splits,
+            is_tracking: self.tracking.is_on(),
             caller: self.login.caller(&self.client, true),
         }
     }

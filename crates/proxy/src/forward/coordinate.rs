@@ -4,11 +4,17 @@ use std::sync::atomic::Ordering;
 
 use adapters::DOWN;
 use bytes::Bytes;
-use shard::UNCERTAIN;
+use raft::Clock;
+use resp::{ArgumentRanges, Arguments, parse_stored};
+use shard::{ExecutedCommand, UNCERTAIN};
 
 use super::Forwarder;
+use crate::host::ProxyClient;
+use crate::node::ProxyNode;
 use crate::queue::error;
 use crate::transaction::coordinator::Coordinator;
+use crate::transaction::execute::Executed;
+use crate::transaction::group::Head;
 use crate::transaction::sender::StepSender;
 use crate::transaction::{Stop, Work, blocking};
 
@@ -31,7 +37,33 @@ pub(super) enum Coordinated {
 
 impl Forwarder {
     /// Runs a command or a MULTI as a transaction across shards.
-    pub(super) async fn coordinate(&mut self, mut work: Work<'_>) -> Coordinated {
+    pub(super) async fn coordinate(&mut self, work: Work<'_>) -> Coordinated {
+        let result = match self.as_member(&work) {
+            Some((kind, member)) => self.run_in_line(kind, member, work).await,
+            None => self.run_alone(work, None).await,
+        };
+        match result {
+            Ok(reply) => Coordinated::Reply(reply),
+            Err(Stop::Refused(reply) | Stop::Killed(_, reply)) => Coordinated::Refused(reply),
+            Err(Stop::Unsupported) => Coordinated::Unsupported,
+            Err(Stop::Unavailable(cause)) => Coordinated::Unavailable(cause.unwrap_or_else(|| error(DOWN))),
+            Err(
+                Stop::Conflict
+                | Stop::NeedsAllKeys
+                | Stop::LateShard
+                | Stop::NeedsMemory
+                | Stop::Mispredicted
+                | Stop::BlockedClient,
+            ) => Coordinated::Refused(error(TOO_MANY_CONFLICTS)),
+            Err(Stop::Uncertain) => {
+                self.node.request_ids.uncertain.fetch_add(1, Ordering::Relaxed);
+                Coordinated::Uncertain(error(UNCERTAIN))
+            }
+        }
+    }
+
+    /// Runs the client's own work. If the client is the `head` of a line, the next group begins after the commit.
+    pub(super) async fn run_alone(&mut self, mut work: Work<'_>, head: Option<Head>) -> Result<Bytes, Stop> {
         let (node, client_context, address) = (&*self.node, &self.client_context, self.client.address());
         let sender =
             StepSender { node, links: &mut self.links, client_context, address, timeout: self.timeout, replies: None };
@@ -41,27 +73,39 @@ impl Forwarder {
             (Work::Command(raw), Some(ending)) => blocking::run(&mut coordinator, raw.clone(), ending.clone()).await,
             (work, _) => coordinator.run(work).await,
         };
-        let published = std::mem::take(&mut coordinator.published);
-        let spans_shards = coordinator.spans_shards;
-        self.client.publish(&published).await;
+        report(node, &*self.client, std::mem::take(&mut coordinator.executed)).await;
+        drop(head);
         coordinator.await_woken().await;
-        match result {
-            Ok(reply) => {
-                if let (Work::Command(raw), false) = (&work, spans_shards) {
-                    self.links.spanning_scripts.remove(raw);
-                }
-                Coordinated::Reply(reply)
-            }
-            Err(Stop::Refused(reply)) => Coordinated::Refused(reply),
-            Err(Stop::Unsupported) => Coordinated::Unsupported,
-            Err(Stop::Unavailable(cause)) => Coordinated::Unavailable(cause.unwrap_or_else(|| error(DOWN))),
-            Err(Stop::Conflict | Stop::NeedsAllKeys | Stop::LateShard | Stop::NeedsMemory) => {
-                Coordinated::Refused(error(TOO_MANY_CONFLICTS))
-            }
-            Err(Stop::Uncertain) => {
-                self.node.request_ids.uncertain.fetch_add(1, Ordering::Relaxed);
-                Coordinated::Uncertain(error(UNCERTAIN))
-            }
+        if let (Work::Command(raw), false, true) = (&work, coordinator.spans_shards, result.is_ok()) {
+            self.links.spanning_scripts.remove(raw);
+        }
+        result
+    }
+}
+
+/// Counts the commands of a committed transaction, shows those of its scripts to monitors, and publishes their messages.
+/// Returns whether there were any messages.
+pub(super) async fn report(node: &ProxyNode, client: &dyn ProxyClient, executed: Executed) -> bool {
+    let count = |client_id, spec, arguments: Arguments<'_>, nanoseconds, reply: &[u8]| {
+        let position = commands::row_number(spec);
+        let ran = ExecutedCommand { position, spec, arguments, nanoseconds, reply, client: client_id };
+        node.stats.count(client.tally(), &ran, || node.clock.wall_ms());
+    };
+    let mut published = Vec::new();
+    for (client_id, mut script) in executed.scripts {
+        script.report(&node.stats);
+        script.calls.for_each(|call| count(client_id, call.spec, call.arguments, None, call.error));
+        client.show_script_calls(&script.calls);
+        published.append(&mut script.published);
+    }
+    let mut ranges = ArgumentRanges::default();
+    for command in executed.commands {
+        let arguments = parse_stored(&command.raw, &mut ranges).expect("the command has run");
+        if let Ok(spec) = commands::resolve(arguments) {
+            count(command.client, spec, arguments, Some(command.nanoseconds), &command.reply);
         }
     }
+    executed.crossings.iter().for_each(|keys| node.stats.hot_keys.record_crossing(keys, node.clock.wall_ms()));
+    client.publish(&published).await;
+    !published.is_empty()
 }

@@ -12,6 +12,8 @@ use slot::Slot;
 use tokio::time::Instant;
 use topology::ShardId;
 
+use super::group::Handovers;
+use super::prediction::{CallSite, Deferred, Expected};
 use super::sender::{StepSender, count_of, is_status, latest_time};
 use super::step::{AttemptId, Decision, RunReply, RunStep, Step, WATCH_FAILED};
 use super::{BYTES_MAX, KEYS_MAX, RUN_TIME_MAX, Stop, TOO_MANY_BYTES, TOO_MANY_KEYS, TOO_SLOW};
@@ -22,6 +24,7 @@ use crate::queue::null_array;
 const OPEN_WITHIN: Duration = Duration::from_millis(100);
 /// An attempt that is late for more shards than this opens all shards at the start of the next one.
 const LATE_SHARDS_MAX: usize = 2;
+const SAMPLED_KEYS_MAX: usize = 64;
 
 /// The keys that the attempts of a transaction have used.
 #[derive(Default)]
@@ -31,6 +34,8 @@ pub(super) struct UsedKeys {
     pub(super) is_all: bool,
     /// The shards that an attempt has needed too late. The next attempts open them first.
     late_shards: BTreeSet<ShardId>,
+    /// An attempt has mispredicted a reply, so the next ones predict none.
+    pub(super) has_mispredicted: bool,
 }
 
 /// One attempt of a transaction.
@@ -48,6 +53,13 @@ pub(super) struct Attempt<'t, 'a> {
     pub(super) adds_data: bool,
     /// The shards on which a command may serve a blocked client.
     pub(super) filled: BTreeSet<ShardId>,
+    /// Set for a group.
+    pub(super) handovers: Option<Handovers>,
+    /// While hot keys are tracked: the first keys of the running client's commands.
+    pub(super) sampled_keys: Option<BTreeSet<Bytes>>,
+    /// Once the attempt is committed: its transaction and its shards, unless it has written nothing.
+    pub(super) written: Option<(TransactionId, Vec<ShardId>)>,
+    pub(super) deferred: Deferred,
     id: AttemptId,
     /// The time that the attempt proposes to each shard, in ms since 1970.
     time_ms: u64,
@@ -81,6 +93,10 @@ impl<'t, 'a> Attempt<'t, 'a> {
             checks_memory: true,
             adds_data: false,
             filled: BTreeSet::new(),
+            handovers: None,
+            sampled_keys: None,
+            written: None,
+            deferred: Deferred::default(),
             shards: BTreeMap::new(),
             began: now,
             opened: now,
@@ -112,6 +128,9 @@ impl<'t, 'a> Attempt<'t, 'a> {
     pub(super) fn record_key(&mut self, key: &[u8]) -> Result<(), Stop> {
         if !self.used.is_all && !self.used.named.contains(key) {
             self.used.named.insert(Bytes::copy_from_slice(key));
+        }
+        if let Some(sampled) = self.sampled_keys.as_mut().filter(|sampled| sampled.len() < SAMPLED_KEYS_MAX) {
+            sampled.insert(Bytes::copy_from_slice(key));
         }
         if self.used.named.len() > KEYS_MAX { Err(Stop::refused(TOO_MANY_KEYS)) } else { Ok(()) }
     }
@@ -169,6 +188,34 @@ impl<'t, 'a> Attempt<'t, 'a> {
         Ok(self.run(vec![(shard, operation)]).await?.pop().expect("each command has a reply"))
     }
 
+    /// Runs a script's command, or defers it and returns its predicted reply.
+    pub(super) async fn run_or_predict(
+        &mut self,
+        shard: ShardId,
+        operation: Operation,
+        site: CallSite,
+    ) -> Result<Bytes, Stop> {
+        let predictor = &self.sender.node.transactions.predictor;
+        if let Some(reply) = predictor.predict(site).filter(|_| !self.used.has_mispredicted) {
+            self.defer(shard, operation, Expected::Reply(site, reply.clone())).await?;
+            return Ok(reply);
+        }
+        self.run_one(shard, operation).await.inspect(|reply| predictor.observe(site, reply))
+    }
+
+    /// Lets a command run with the next message to its shard.
+    pub(super) async fn defer(&mut self, shard: ShardId, operation: Operation, expected: Expected) -> Result<(), Stop> {
+        self.record_keys_of(shard, &operation)?;
+        self.deferred.push(shard, operation, expected);
+        if self.deferred.is_full() { self.flush().await } else { Ok(()) }
+    }
+
+    /// Runs the deferred commands, and checks the watched keys.
+    pub(super) async fn flush(&mut self) -> Result<(), Stop> {
+        let by_shard: BTreeMap<_, _> = self.deferred.shards().map(|shard| (shard, Vec::new())).collect();
+        if by_shard.is_empty() && self.watched.is_empty() { Ok(()) } else { self.run_on(by_shard).await.map(drop) }
+    }
+
     fn record_keys_of(&mut self, shard: ShardId, operation: &Operation) -> Result<(), Stop> {
         let mut ranges = ArgumentRanges::default();
         let Some((spec, arguments)) = operation.parse(&mut ranges) else { return Ok(()) };
@@ -180,10 +227,14 @@ impl<'t, 'a> Attempt<'t, 'a> {
         if commands::may_serve_blocked(spec) {
             self.filled.insert(shard);
         }
+        if let Some(handovers) = &mut self.handovers {
+            let key_count = keys().count();
+            keys().for_each(|key| handovers.record(spec, key, key_count));
+        }
         keys().try_for_each(|key| self.record_key(key))
     }
 
-    /// Sends each shard its commands. Also checks the watched keys, if that has not happened yet.
+    /// Sends each shard its commands, after its deferred ones. Also checks the watched keys, if that has not happened yet.
     async fn run_on(
         &mut self,
         mut by_shard: BTreeMap<ShardId, Vec<Operation>>,
@@ -196,20 +247,26 @@ impl<'t, 'a> Attempt<'t, 'a> {
         }
         self.open_in_time(&mut by_shard)?;
         let mut steps = Vec::new();
-        for (shard, operations) in by_shard {
+        let mut expectations = Vec::new();
+        for (shard, asked) in by_shard {
+            let (mut operations, expected) = self.deferred.take(shard);
+            operations.extend(asked);
+            expectations.push(expected);
             let begin_ms = self.shards.entry(shard).or_default().is_none().then_some(self.time_ms);
             let (has_all_keys, watched) = (self.used.is_all, self.watched.remove(&shard).unwrap_or_default());
             steps.push((shard, Step::Run(self.id, Box::new(RunStep { begin_ms, has_all_keys, watched, operations }))));
         }
         let mut replies = BTreeMap::new();
-        for (shard, answer) in self.sender.send_all(steps).await {
+        for ((shard, answer), expected) in self.sender.send_all(steps).await.into_iter().zip(expectations) {
             let answer = answer?;
             if is_status(&answer, WATCH_FAILED) {
                 return Err(Stop::Refused(null_array(self.sender.client_context.protocol)));
             }
             let (workspace, of_shard) = RunReply::parse(&answer).ok_or(Stop::Unavailable(None))?;
             self.shards.insert(shard, Some(workspace));
-            replies.insert(shard, of_shard.into_iter());
+            let mut of_shard = of_shard.into_iter();
+            self.deferred.confirm(&self.sender.node.transactions.predictor, expected, &mut of_shard)?;
+            replies.insert(shard, of_shard);
         }
         self.progressed = Instant::now();
         let write_bytes: usize = self.shards.values().flatten().map(|workspace| workspace.write_bytes).sum();
@@ -237,6 +294,7 @@ impl<'t, 'a> Attempt<'t, 'a> {
 
     /// Checks that all keys are still as the attempt has read them.
     pub(super) async fn validate(&mut self, is_last: bool) -> Result<(), Stop> {
+        self.flush().await?;
         let step = |(shard, workspace): (&ShardId, &Option<RunReply>)| match workspace {
             Some(_) => Some((*shard, Step::Validate { attempt: self.id, is_last })),
             None => is_last.then_some((*shard, Step::End)),
@@ -250,9 +308,7 @@ impl<'t, 'a> Attempt<'t, 'a> {
 
     /// Makes the attempt take effect. If it has written nothing, validates it.
     pub(super) async fn commit(&mut self) -> Result<(), Stop> {
-        if !self.watched.is_empty() {
-            self.run_on(BTreeMap::new()).await?;
-        }
+        self.flush().await?;
         let workspaces = || self.shards.iter().filter_map(|(shard, workspace)| Some((*shard, (*workspace)?)));
         // The deciding shard logs its writes once, and the others twice.
         let writers = workspaces().filter(|(_, workspace)| workspace.needs_entry);
@@ -291,7 +347,9 @@ impl<'t, 'a> Attempt<'t, 'a> {
             });
             self.finish(id, may_be_locked.map(|(shard, _)| *shard).collect(), decided.as_ref().ok().copied()).await;
         }
-        decided.map(drop)
+        decided?;
+        self.written = Some((id, [&participants[..], &[deciding]].concat()));
+        Ok(())
     }
 
     /// Tells the participants the outcome. `committed_ms` is the time of the commit, if there is one. A participant that

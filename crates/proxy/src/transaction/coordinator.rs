@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use resp::Protocol;
-use shard::{Caller, HUNG_UP, Operation, PubSubMessage};
+use shard::{Caller, HUNG_UP, Operation, TransactionId};
 use tokio::time::Instant;
 use topology::ShardId;
 
 use super::attempt::{Attempt, UsedKeys};
-use super::execute::Executor;
+use super::execute::{Executed, Executor};
 use super::script::Scripts;
 use super::sender::StepSender;
 use super::step::Step;
 use super::{RUN_TIME_MAX, Stop, Work};
+use crate::merge::each;
 use crate::patience::Patience;
 use crate::queue::null_array;
 
@@ -38,8 +39,10 @@ pub(crate) struct Coordinator<'a> {
     /// The work is a blocking command, which must not take an element for a client that has left.
     pub(super) is_blocking: bool,
     scripts: Scripts,
-    /// The Pub/Sub messages of the committed scripts.
-    pub(crate) published: Vec<PubSubMessage>,
+    /// What the last successful attempt has run.
+    pub(crate) executed: Executed,
+    /// Its transaction and its shards, unless it has written nothing.
+    pub(crate) written: Option<(TransactionId, Vec<ShardId>)>,
     /// Whether the last attempt has used more than one shard.
     pub(crate) spans_shards: bool,
     /// The shards on which the committed attempt may have woken a blocked client.
@@ -49,15 +52,15 @@ pub(crate) struct Coordinator<'a> {
 impl<'a> Coordinator<'a> {
     /// `caller` is the user of the client's scripts, if that user is restricted.
     pub(crate) fn new(sender: StepSender<'a>, client: u64, caller: Caller) -> Self {
-        let (scripts, published) = (Scripts::new(client, caller), Vec::new());
         Self {
             sender,
             client,
             tracks_reads: false,
             has_waited: false,
             is_blocking: false,
-            scripts,
-            published,
+            scripts: Scripts::new(client, caller),
+            executed: Executed::default(),
+            written: None,
             spans_shards: false,
             filled: BTreeSet::new(),
         }
@@ -83,10 +86,15 @@ impl<'a> Coordinator<'a> {
             lease = lease.max((2 * run_time).min(RUN_TIME_MAX));
             match result {
                 Ok(reply) => {
-                    node.transactions.completed.fetch_add(1, Ordering::Relaxed);
+                    let count = if let Work::Group(_) = work { each(&reply).count() } else { 1 };
+                    node.transactions.completed.fetch_add(count as u64, Ordering::Relaxed);
                     return Ok(reply);
                 }
                 Err(Stop::NeedsAllKeys) => used.is_all = true,
+                Err(Stop::Mispredicted) => {
+                    node.transactions.mispredictions.fetch_add(1, Ordering::Relaxed);
+                    used.has_mispredicted = true;
+                }
                 Err(Stop::LateShard | Stop::NeedsMemory) => (),
                 Err(Stop::Conflict) if began.elapsed() < CONFLICTS_TIME_MAX => {
                     node.transactions.conflicts.fetch_add(1, Ordering::Relaxed);
@@ -124,7 +132,7 @@ impl<'a> Coordinator<'a> {
         };
         let mut attempt = Attempt::new(&mut self.sender, shard_map, used, lease);
         attempt.tracking_client = self.tracks_reads.then_some(self.client);
-        let mut executor = Executor { attempt, scripts: &mut self.scripts, results: Vec::new() };
+        let mut executor = Executor { attempt, scripts: &mut self.scripts, executed: Executed::default() };
         let mut committing = None;
         let result = async {
             if let Work::Multi(_, Some(watch)) = work {
@@ -146,16 +154,18 @@ impl<'a> Coordinator<'a> {
             Ok(reply)
         }
         .await;
-        let Executor { mut attempt, results, scripts } = executor;
+        let Executor { mut attempt, executed, scripts } = executor;
         let cache_changes = std::mem::take(&mut scripts.cache_changes);
         let result = match result {
-            Ok(reply) => Ok(cache_changes.apply(&mut attempt, reply).await),
+            Ok(reply) => {
+                self.executed = executed;
+                self.written = attempt.written.take();
+                Ok(cache_changes.apply(&mut attempt, reply).await)
+            }
+            // The script might not have got this far with the real replies.
+            Err(Stop::Refused(_)) if attempt.deferred.has_unconfirmed() => Err(Stop::Mispredicted),
             stopped => stopped,
         };
-        for mut script in results.into_iter().filter(|_| result.is_ok()) {
-            script.report(&attempt.sender.node.stats);
-            self.published.append(&mut script.published);
-        }
         // A commit that fails for a conflict may have been too slow for its lease.
         let commit_time = committing.filter(|_| result == Err(Stop::Conflict)).map(|since| since.elapsed());
         let (run_time, progressed) = (attempt.run_time() + commit_time.unwrap_or_default(), attempt.progressed);

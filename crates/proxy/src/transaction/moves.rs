@@ -6,6 +6,7 @@ use commands::Arity;
 use super::Stop;
 use super::attempt::Attempt;
 use super::command::{Command, encode, is_error};
+use super::prediction::Expected;
 use super::sender::{bulk_of, count_of};
 use crate::merge::{each, line};
 
@@ -79,7 +80,8 @@ pub(super) async fn move_elements(attempt: &mut Attempt<'_, '_>, command: Comman
     let count = moved.len().to_string();
     let pop = command.derive([if options.is_from_left { b"LPOP" } else { b"RPOP" }, source, count.as_bytes()]);
     let push = command.derive([if options.is_to_left { b"LPUSH" } else { b"RPUSH" }, target].into_iter().chain(pushed));
-    attempt.run_or_stop(vec![(from, pop), (to, push)]).await?;
+    attempt.defer(from, pop, Expected::Success).await?;
+    attempt.defer(to, push, Expected::Success).await?;
     Ok(encode(command.operation, |reply| {
         if options.replies_array {
             reply.array(moved.len());
@@ -103,8 +105,8 @@ pub(super) async fn move_member(attempt: &mut Attempt<'_, '_>, command: Command<
         return Ok(reply.clone());
     }
     if count_of(&found[2]) == Some(1) {
-        let (remove, add) = (command.derive([b"SREM", source, member]), command.derive([b"SADD", target, member]));
-        attempt.run_or_stop(vec![(from, remove), (to, add)]).await?;
+        attempt.defer(from, command.derive([b"SREM", source, member]), Expected::Success).await?;
+        attempt.defer(to, command.derive([b"SADD", target, member]), Expected::Success).await?;
     }
     Ok(found[2].clone())
 }

@@ -21,10 +21,11 @@ use super::Stop;
 use super::attempt::Attempt;
 use super::command::{Command, encode};
 use super::moves::bulks_of;
+use super::prediction::CallPath;
 use super::script_cache::CacheChanges;
 use super::sender::bulk_of;
 use super::step::Step;
-use super::strategy::execute_on_data;
+use super::strategy::{execute_on_data, only_shard};
 use crate::plan::any_slot;
 use crate::queue::error;
 use crate::transaction_state::SCRIPTS_MAX;
@@ -44,9 +45,10 @@ const OUT_OF_MEMORY: &str = "ERR the script was undone: it needs more memory tha
 
 /// What the attempts of a transaction know about its scripts.
 pub(super) struct Scripts {
-    client: u64,
+    /// The client whose commands run now.
+    pub(super) client: u64,
     /// The user who runs the scripts, if that user is restricted.
-    caller: Caller,
+    pub(super) caller: Caller,
     /// The bodies that a shard has cached.
     bodies: BTreeMap<ScriptHash, Bytes>,
     /// The functions, once a shard has confirmed their version.
@@ -159,11 +161,12 @@ async fn find_body(
     Ok(body)
 }
 
-/// Runs EVAL, EVALSHA, FCALL, one of their read-only forms, or the command of a module. Adds the outcome to `results`.
+/// Runs EVAL, EVALSHA, FCALL, one of their read-only forms, or the command of a module. Adds its client and its
+/// outcome to `results`.
 pub(super) async fn run(
     attempt: &mut Attempt<'_, '_>,
     scripts: &mut Scripts,
-    results: &mut Vec<ScriptResult>,
+    results: &mut Vec<(u64, ScriptResult)>,
     run: ScriptRun,
     Command { operation, spec, arguments }: Command<'_>,
 ) -> Result<Bytes, Stop> {
@@ -188,8 +191,10 @@ pub(super) async fn run(
     let all_bytes = node.control.home().shard.script_memory_bytes();
     let memory_bytes_max = if scripts.is_large { all_bytes } else { (all_bytes / SCRIPTS_MAX).max(SHARE_BYTES_MIN) };
     attempt.checks_memory &= !found.flags.allow_oom;
+    let name = found.script.as_ref().map_or(call.name, |(hash, _)| hash);
+    let path = CallPath::new(&attempt.sender.client_context.user, name);
     let running =
-        CommandRelay { call, has_written: found.has_flags, has_opened_keys: false, validated: Instant::now() };
+        CommandRelay { call, path, has_written: found.has_flags, has_opened_keys: false, validated: Instant::now() };
     let time = Rc::new(ComputeTime { clock: node.clock.clone(), resumed_ns: Cell::new(0), earlier_ns: Cell::new(0) });
     let (watched_time, slice_time) = (Rc::clone(&time), Rc::clone(&time));
     let shown = shard::RunningScript::new(spec, &operation.raw, scripts.client, node.clock.monotonic_ns());
@@ -218,14 +223,14 @@ pub(super) async fn run(
     let script = script.map_err(|_| Stop::refused(OUT_OF_MEMORY))?;
     let result = running.drive(attempt, script, &listed.script, &time).await;
     if listed.script.end() {
-        return Err(Stop::Refused(error(shard::RunningScript::killed_error(listed.script.is_function))));
+        return Err(Stop::Killed(scripts.client, error(shard::RunningScript::killed_error(listed.script.is_function))));
     }
     let mut result = match result {
         Err(Stop::NeedsMemory) if std::mem::replace(&mut scripts.is_large, true) => Err(Stop::refused(OUT_OF_MEMORY)),
         result => result,
     }?;
     let reply = std::mem::take(&mut result.reply);
-    results.push(result);
+    results.push((scripts.client, result));
     Ok(reply.into())
 }
 
@@ -256,6 +261,7 @@ impl ComputeTime {
 /// The state of a script that answers its commands.
 struct CommandRelay<'a> {
     call: ScriptCall<'a>,
+    path: CallPath,
     /// As in Redis, a script without flags may add data at the memory limit, if its first write adds none.
     has_written: bool,
     has_opened_keys: bool,
@@ -272,12 +278,19 @@ impl CommandRelay<'_> {
         time: &ComputeTime,
     ) -> Result<ScriptResult, Stop> {
         let mut reply = None;
+        let mut computed_ns = 0;
         loop {
             time.resumed_ns.set(time.clock.monotonic_ns());
             // Without a reply the script halts.
             match script.resume(reply.filter(|_| !shown.is_killed())) {
                 Suspension::Request(Some(request)) => {
                     time.earlier_ns.set(0);
+                    // A predicted reply comes without a wait, during which the other clients could run.
+                    computed_ns += time.slice_ns();
+                    if computed_ns > SLICE_NS {
+                        computed_ns = 0;
+                        tokio::task::yield_now().await;
+                    }
                     reply = Some(self.answer(attempt, request).await?);
                 }
                 Suspension::Request(None) => {
@@ -310,14 +323,18 @@ impl CommandRelay<'_> {
         if spec.is_write() && !std::mem::replace(&mut self.has_written, true) {
             attempt.checks_memory &= spec.flags.contains(Flags::DENYOOM);
         }
+        let site = self.path.add(spec);
         if !matches!(spec.handler, Handler::Node(_)) {
-            return execute_on_data(attempt, command).await;
+            let Some(shard) = only_shard(attempt, command)? else { return execute_on_data(attempt, command).await };
+            attempt.adds_data |= spec.flags.contains(Flags::DENYOOM);
+            return attempt.run_or_predict(shard, operation.clone(), site).await;
         }
         // Read the declared keys BEFORE the clock, so that TIME is not before a time that another script has stored.
         if !std::mem::replace(&mut self.has_opened_keys, true) {
             let open = |key| Ok((attempt.shard_of(key)?, command.derive([b"EXISTS", key])));
             attempt.run(self.call.keys().map(open).collect::<Result<_, Stop>>()?).await?;
         }
+        attempt.flush().await?;
         let time_us = attempt.sender.node.clock.wall_us().max(attempt.latest_time_ms() * 1000);
         Ok(encode(operation, |reply| commands::write_time(time_us, reply)))
     }

@@ -24,7 +24,7 @@ use crate::request_ids::{Dialect, Lease};
 const UNKNOWN_COMMAND: &[u8] = b"-ERR unknown command";
 
 /// The reply to a step, or why there is none.
-pub(super) type Answer = Result<Bytes, Stop>;
+pub(crate) type Answer = Result<Bytes, Stop>;
 
 /// Sends steps over the backend connections of one client.
 pub(crate) struct StepSender<'a> {
@@ -40,7 +40,7 @@ pub(crate) struct StepSender<'a> {
 
 impl<'a> StepSender<'a> {
     /// Sends one step to each of these shards at the same time. Returns the answers in the same order.
-    pub(super) async fn send_all(
+    pub(crate) async fn send_all(
         &mut self,
         steps: impl IntoIterator<Item = (ShardId, Step)>,
     ) -> Vec<(ShardId, Answer)> {

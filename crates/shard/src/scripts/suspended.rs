@@ -11,6 +11,7 @@ use resp::{ArgumentRanges, Arguments, ErrorLine, Protocol, Reply};
 use scripting::{Coroutine, Dialect, Engine, Halt, Host, Libraries, LogLevel, Requester, Run, Suspension};
 use wasm_modules::Modules;
 
+use super::call_log::{CallLog, LoggedCall};
 use super::callers::Caller;
 use super::engine::MEMORY_BYTES_MAX;
 use super::module_commands::{RuledHost, run_module_command};
@@ -80,6 +81,8 @@ pub struct ScriptResult {
     pub reply: Vec<u8>,
     /// The Pub/Sub messages that the script has published.
     pub published: Vec<PubSubMessage>,
+    /// The commands that the script has called.
+    pub calls: CallLog,
     rules: Option<ScriptRules>,
 }
 
@@ -135,10 +138,15 @@ fn run(
         Ok(rules) => rules.limited_to(asked.databases).of_caller(asked.caller.clone(), &asked.stats),
         Err(why) => {
             reply.error(why);
-            return Ok(ScriptResult { reply: reply.into_bytes(), published: Vec::new(), rules: None });
+            return Ok(ScriptResult {
+                reply: reply.into_bytes(),
+                published: Vec::new(),
+                calls: CallLog::default(),
+                rules: None,
+            });
         }
     };
-    let mut host = ProxyHost { requester, asked, rules };
+    let mut host = ProxyHost { requester, asked, rules, calls: CallLog::default() };
     let outcome = match asked.found.module_command {
         Some(spec) => run_module_command(&mut host, spec, arguments, &mut reply),
         None => run_lua(engine, call, &mut host, &mut reply),
@@ -147,7 +155,8 @@ fn run(
         Halt::ModuleFailed => ScriptFailure::Module(host.rules.take_failure()),
         halt => ScriptFailure::Halted(halt),
     })?;
-    Ok(ScriptResult { reply: reply.into_bytes(), published: host.rules.take_published(), rules: Some(host.rules) })
+    let ProxyHost { mut rules, calls, .. } = host;
+    Ok(ScriptResult { reply: reply.into_bytes(), published: rules.take_published(), calls, rules: Some(rules) })
 }
 
 fn run_lua(engine: &mut Engine, call: ScriptCall<'_>, host: &mut ProxyHost<'_>, reply: &mut Reply) -> Result<(), Halt> {
@@ -178,6 +187,7 @@ struct ProxyHost<'a> {
     requester: &'a Requester<'a, Option<ScriptRequest>, Bytes>,
     asked: &'a ProxiedCall,
     rules: ScriptRules,
+    calls: CallLog,
 }
 
 impl ProxyHost<'_> {
@@ -206,24 +216,24 @@ impl RuledHost for ProxyHost<'_> {
 
 impl Host for ProxyHost<'_> {
     fn call(&mut self, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
-        match self.rules.check(&Fence::All, command, reply)? {
-            None => (),
-            Some(spec) if spec.loaded.is_some() => run_module_command(self, spec, command, reply)?,
-            Some(spec)
-                if let Handler::Read(_) | Handler::Write(_) | Handler::Node(NodeCommand::Time) = spec.handler =>
-            {
-                let (raw, database) = (Bytes::copy_from_slice(command.raw()), self.rules.database);
+        let Some(spec) = self.rules.check(&Fence::All, command, reply)? else { return Ok(()) };
+        let database = self.rules.database;
+        let mark = reply.mark();
+        match spec.handler {
+            _ if spec.loaded.is_some() => run_module_command(self, spec, command, reply)?,
+            Handler::Read(_) | Handler::Write(_) | Handler::Node(NodeCommand::Time) => {
+                let raw = Bytes::copy_from_slice(command.raw());
                 let request = ScriptRequest { spec, raw, database, protocol: reply.protocol() };
                 reply.raw(&self.requester.ask(Some(request)).ok_or(Halt::Killed)?);
             }
-            Some(spec) if let Handler::Node(NodeCommand::Info) = spec.handler => {
-                self.asked.stats.write_info(command, reply)
-            }
-            Some(spec) => self
+            Handler::Node(NodeCommand::Info) => self.asked.stats.write_info(command, reply),
+            _ => self
                 .asked
                 .subscribers
                 .read(true, |counts| self.rules.run_node_command(spec, command, 0, Some(counts), reply)),
         }
+        let error = Some(reply.since(mark)).filter(|reply| reply.starts_with(b"-")).unwrap_or_default();
+        self.calls.push(&LoggedCall { spec, arguments: command, database, nanoseconds: None, error });
         Ok(())
     }
 

@@ -1,13 +1,15 @@
 //! Applies the steps of transactions across shards. [`crate::transaction`] has the rules.
 
 use bytes::Bytes;
-use keyspace::Settings;
+use commands::Spec;
+use keyspace::{Context, Settings};
 use raft::Clock;
-use resp::{ArgumentRanges, Reply};
+use resp::{ArgumentRanges, Arguments, Reply};
 
 use super::{Applied, Turn};
 use crate::entry::EntryError;
 use crate::shard::Queried;
+use crate::stats::ExecutedCommand;
 use crate::transaction::TransactionId;
 use crate::transaction::codec::Field;
 use crate::transaction::history::{TransactionEvent, TransactionStep};
@@ -90,9 +92,7 @@ fn run_writes(turn: &mut Turn<'_>, part: &Part) -> Applied {
     for (seed, write) in &part.writes {
         let (spec, arguments) = write.parse(&mut ranges).ok_or(UNKNOWN)?;
         let (context, mark) = (write.context(part.time_ms, *seed), turn.reporting.mark());
-        turn.count(spec, arguments, &context, &mut reply, |turn, reply| {
-            turn.run_write(spec, arguments, &context, reply)
-        });
+        run_and_sample(turn, spec, arguments, &context, &mut reply);
         turn.handle_effects();
         turn.record_uses(spec, arguments, &context);
         if let Some(((class, name), key)) = write.event.map(|event| event.class_and_name()).zip(arguments.get(1)) {
@@ -110,4 +110,18 @@ fn run_writes(turn: &mut Turn<'_>, part: &Part) -> Applied {
         turn.shard.transactions.record_change(Queried::LabelledValues, turn.clock.monotonic_ns());
     }
     Ok(())
+}
+
+/// Runs a write, and samples it for HOTKEYS. Its proxy counts it in the other statistics.
+fn run_and_sample(turn: &mut Turn<'_>, spec: &Spec, arguments: Arguments<'_>, context: &Context, reply: &mut Reply) {
+    turn.shard.applied.progress.record_command(spec.name, turn.client);
+    let hot_keys = &turn.shard.stats.node.hot_keys;
+    let sampled = turn.client.filter(|_| hot_keys.is_active()).map(|client| (client, turn.clock.monotonic_ns()));
+    turn.run_write(spec, arguments, context, reply);
+    if let Some((client, start_ns)) = sampled {
+        let nanoseconds = Some(turn.clock.monotonic_ns().saturating_sub(start_ns));
+        let position = commands::row_number(spec);
+        let ran = ExecutedCommand { position, spec, arguments, nanoseconds, reply: reply.as_bytes(), client };
+        hot_keys.ran(&ran, turn.clock.wall_ms());
+    }
 }

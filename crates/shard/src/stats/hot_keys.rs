@@ -4,6 +4,7 @@
 //! starts with the largest dropped count. So no hot key is missed, and a count is never too small. (This is the
 //! Space-Saving algorithm, except that it drops half of the counts at a time.)
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -49,19 +50,32 @@ pub struct HotKeysReport {
     pub selected: [u64; 2],
     /// The total nanoseconds and bytes of the sampled commands on the selected slots.
     pub counted: [u64; 2],
-    counts: [Counts; 2],
+    counts: [Counts<Vec<u8>>; 2],
+    crossings: Counts<CrossShardKeys>,
 }
 
-/// The time or the bytes spent on each key.
+/// The keys of a transaction across shards, in a form that similar transactions share.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CrossShardKeys {
+    /// The prefixes of the keys, separated by spaces. `*` stands for an id.
+    pub prefixes: Vec<u8>,
+    /// The same prefixes with a hash tag that puts the keys on one shard.
+    pub tagged: Vec<u8>,
+}
+
+/// An amount for each key: time, bytes or transactions.
 #[derive(Clone, Debug, Default)]
-struct Counts {
-    by_key: BTreeMap<Vec<u8>, u64>,
+struct Counts<K> {
+    by_key: BTreeMap<K, u64>,
     /// The largest count that was dropped.
     dropped: u64,
 }
 
-impl Counts {
-    fn add(&mut self, key: &[u8], amount: u64, max: usize) {
+impl<K: Clone + Ord> Counts<K> {
+    fn add<Q: Ord + ToOwned<Owned = K> + ?Sized>(&mut self, key: &Q, amount: u64, max: usize)
+    where
+        K: Borrow<Q>,
+    {
         if let Some(count) = self.by_key.get_mut(key) {
             *count += amount;
             return;
@@ -73,10 +87,10 @@ impl Counts {
             self.by_key.retain(|_, count| *count > limit);
             self.dropped = self.dropped.max(limit);
         }
-        self.by_key.insert(key.to_vec(), self.dropped + amount);
+        self.by_key.insert(key.to_owned(), self.dropped + amount);
     }
 
-    fn heaviest(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
+    fn heaviest(&self, count: usize) -> Vec<(K, u64)> {
         let mut all: Vec<_> = self.by_key.iter().filter(|(_, count)| **count > 0).collect();
         all.sort_by(|one, other| other.1.cmp(one.1).then(one.0.cmp(other.0)));
         all.into_iter().take(count).map(|(key, count)| (key.clone(), *count)).collect()
@@ -105,7 +119,7 @@ impl HotKeysReport {
         let max = self.options.count * COUNTED_PER_SHOWN;
         let wanted = [self.options.by_time, self.options.by_bytes];
         for ((counts, amount), _) in self.counts.iter_mut().zip(amounts).zip(wanted).filter(|(_, wanted)| *wanted) {
-            keys.iter().for_each(|key| counts.add(key, amount / count, max));
+            keys.iter().for_each(|key| counts.add(*key, amount / count, max));
         }
     }
 
@@ -119,6 +133,11 @@ impl HotKeysReport {
     pub fn by_bytes(&self) -> Vec<(Vec<u8>, u64)> {
         self.counts[1].heaviest(self.options.count)
     }
+
+    /// The keys whose transactions have crossed shards most often, with the number of these transactions.
+    pub fn crossings(&self) -> Vec<(CrossShardKeys, u64)> {
+        self.crossings.heaviest(self.options.count)
+    }
 }
 
 /// The HOTKEYS tracker of a node, with its current or last session.
@@ -130,7 +149,7 @@ pub struct HotKeys {
 
 impl HotKeys {
     /// Whether keys are being counted.
-    pub(super) fn is_active(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         self.is_active.load(Ordering::Relaxed)
     }
 
@@ -141,7 +160,7 @@ impl HotKeys {
         if self.is_active() {
             return false;
         }
-        let (sums, counts) = ([0; 2], <[Counts; 2]>::default());
+        let (sums, counts) = ([0; 2], <[Counts<_>; 2]>::default());
         let (all, selected, counted) = (sums, sums, sums);
         *found = Some(HotKeysReport {
             options,
@@ -152,6 +171,7 @@ impl HotKeys {
             selected,
             counted,
             counts,
+            crossings: Counts::default(),
         });
         self.is_active.store(true, Ordering::Relaxed);
         true
@@ -189,11 +209,20 @@ impl HotKeys {
 
     /// Records a command that has run.
     #[cold]
-    pub(super) fn ran(&self, ran: &ExecutedCommand<'_>, now_ms: u64) {
+    pub(crate) fn ran(&self, ran: &ExecutedCommand<'_>, now_ms: u64) {
         let mut found = self.found.lock();
         self.end_in_time(&mut found, now_ms);
         if let Some(found) = found.as_mut().filter(|_| self.is_active()) {
             found.record(ran);
+        }
+    }
+
+    /// Records a transaction across shards that this node has coordinated.
+    pub fn record_crossing(&self, keys: &CrossShardKeys, now_ms: u64) {
+        let mut found = self.found.lock();
+        self.end_in_time(&mut found, now_ms);
+        if let Some(found) = found.as_mut().filter(|_| self.is_active()) {
+            found.crossings.add(keys, 1, found.options.count * COUNTED_PER_SHOWN);
         }
     }
 
@@ -217,10 +246,10 @@ mod tests {
         for number in 0..100_000_u64 {
             counts.add(number.to_string().as_bytes(), 1, 64);
             if number % 10 == 0 {
-                counts.add(b"heavy", 5, 64);
+                counts.add(&b"heavy"[..], 5, 64);
             }
             if number % 20 == 0 {
-                counts.add(b"heavier", 20, 64);
+                counts.add(&b"heavier"[..], 20, 64);
             }
         }
         let found = counts.heaviest(2);

@@ -103,6 +103,16 @@ const PROXY: &[Metric] = &[
         Always(|node| load(&node.proxy.transactions.conflicts)),
     ),
     counter(
+        "cairn_proxy_grouped_transactions_total",
+        "Such transactions that committed together with others on the same keys.",
+        Always(|node| load(&node.proxy.transactions.grouped)),
+    ),
+    counter(
+        "cairn_proxy_script_mispredictions_total",
+        "Attempts of such transactions that were repeated because a reply to a script was mispredicted.",
+        Always(|node| load(&node.proxy.transactions.mispredictions)),
+    ),
+    counter(
         "cairn_proxy_recovered_transactions_total",
         "Transactions that this node has finished without their proxy.",
         Always(|node| load(&node.proxy.transactions.recovered)),

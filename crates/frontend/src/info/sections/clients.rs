@@ -49,6 +49,8 @@ pub(super) fn proxy(node: &Service, lines: &mut Lines) {
     let (locks, oldest) = node.transaction_locks();
     lines.add("proxy_transactions", node.proxy.transactions.completed.load(Ordering::Relaxed));
     lines.add("proxy_transaction_conflicts", node.proxy.transactions.conflicts.load(Ordering::Relaxed));
+    lines.add("proxy_grouped_transactions", node.proxy.transactions.grouped.load(Ordering::Relaxed));
+    lines.add("proxy_script_mispredictions", node.proxy.transactions.mispredictions.load(Ordering::Relaxed));
     lines.add("proxy_recovered_transactions", node.proxy.transactions.recovered.load(Ordering::Relaxed));
     lines.add("proxy_prepared_transactions", locks);
     lines.add("proxy_oldest_lock_ms", oldest.as_millis());

@@ -63,13 +63,8 @@ pub(super) fn command_stats(node: &Service, lines: &mut Lines) {
         if total.calls == 0 && total.rejected == 0 {
             continue;
         }
-        let (name, microseconds) = (spec.name.to_ascii_lowercase(), total.microseconds());
-        #[expect(clippy::cast_precision_loss, reason = "two decimals are shown")]
-        let each = if total.calls == 0 { 0.0 } else { microseconds as f64 / total.calls as f64 };
-        lines.write(format_args!(
-            "cmdstat_{name}:calls={},usec={microseconds},usec_per_call={each:.2},rejected_calls={},failed_calls={}\r\n",
-            total.calls, total.rejected, total.failed
-        ));
+        let counts = [total.calls, total.microseconds(), total.rejected, total.failed];
+        lines.text.push_str(&proxy::command_stats::line(&spec.name.to_ascii_lowercase(), counts));
     }
 }
 

@@ -4,7 +4,7 @@ use commands::{Handler, Spec};
 use resp::Arguments;
 
 use crate::session::record::stats::passed_ns;
-use crate::session::{Deferred, Exchange, Next, ReadAccess, Session};
+use crate::session::{Deferred, Exchange, Next, ReadAccess, Session, command_kind};
 
 impl Session {
     pub(super) fn execute_and_record(
@@ -34,6 +34,7 @@ impl Session {
                 self.record.stats.count_deferred(&self.node, spec, arguments, deferred, start_ns);
                 return next;
             }
+            _ if command_kind::is_counted_by_proxy(spec) && self.client.is_backend() => (),
             _ => {
                 let nanoseconds = start_ns.map(|start_ns| passed_ns(&self.node, start_ns));
                 self.record.stats.count_at(&self.node, row, spec, arguments, nanoseconds, reply);

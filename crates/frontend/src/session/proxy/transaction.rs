@@ -82,8 +82,8 @@ impl Session {
         Some(Next::Deferred(Deferred::Transaction { transaction: Box::new(transaction), replies: None }))
     }
 
-    /// Answers a queued INFO, WAIT or WAITAOF of a proxy client by asking the leaders. `false`: the command needs no
-    /// leader, and has no reply yet.
+    /// Answers a queued INFO, SLOWLOG, WAIT or WAITAOF of a proxy client by asking the leaders. `false`: the command needs
+    /// no leader, and has no reply yet.
     pub(crate) async fn forward_queued(
         &mut self,
         spec: &'static Spec,
@@ -91,11 +91,10 @@ impl Session {
         reply: &mut Reply,
     ) -> bool {
         let plan = match spec.handler {
-            Handler::Node(NodeCommand::Info) => self.plan_info(arguments),
             Handler::Node(NodeCommand::Wait | NodeCommand::WaitAof) => {
                 Some(self.plan_wait(&without_waiting(arguments)))
             }
-            _ => None,
+            _ => self.plan_statistics(spec, arguments),
         };
         let Some(plan) = plan else { return false };
         let mut queue = ForwardQueue::default();

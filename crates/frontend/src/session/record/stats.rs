@@ -14,7 +14,7 @@ use crate::session::{Deferred, Session};
 /// Counts the commands of one session.
 pub(crate) struct CommandStats {
     /// The counters of the session's I/O thread.
-    tally: Arc<Tally>,
+    pub(crate) tally: Arc<Tally>,
     client_id: u64,
     /// The deferred command that the connection is finishing.
     unfinished: Option<Box<UnfinishedCommand>>,

@@ -17,7 +17,7 @@ use crate::session::routing::Routing;
 use hot_keys::{hot_keys_get, hot_keys_reset, hot_keys_start, hot_keys_stop};
 
 /// How many commands SLOWLOG GET shows by default.
-const SHOWN_DEFAULT: usize = 10;
+pub(crate) const SHOWN_DEFAULT: usize = 10;
 
 /// Configures the command logs and the latency monitor from the directives, now and after each change of them.
 pub(crate) fn configure_stats(stats: &Arc<Stats>, config: &Config) {
