@@ -116,7 +116,9 @@ def print_pipelines(entry: Server, rounds: int, seconds: float) -> None:
 
     def measure(order: bytes, requests: list[bytes]) -> float:
         entry.load(iter([command(b"CONFIG", b"SET", b"proxy-pipeline-order", order)]))
-        return median_latency(entry, b"".join(requests), len(requests), seconds)
+        # A score is a bulk string of two lines.
+        lines = sum(2 if b"ZINCRBY" in request else 1 for request in requests)
+        return median_latency(entry, b"".join(requests), lines, seconds)
 
     print_row(["a pipeline of 200 commands", "`shard`, ms", "`queues` ÷ `shard` (range)", "`strict` ÷ `shard` (range)"])
     print_row(["---"] * 4)
