@@ -44,7 +44,7 @@ impl Master {
 /// Writes the reply to SENTINEL CKQUORUM.
 pub(super) fn check(master: &Master, reply: &mut Reply) {
     const TOO_FEW: &str = "Not enough available Sentinels to reach the specified quorum for this master";
-    let usable = 1 + master.sentinels.iter().filter(|other| !other.at.is_down).count();
+    let usable = 1 + master.sentinels.iter().filter(|other| !other.at.is_down && !other.at.is_disconnected).count();
     let too_few = (usable < master.rules.quorum && !master.is_lost).then(|| TOO_FEW.to_owned());
     match too_few.or_else(|| master.failover_obstacle()) {
         None => reply.simple(format!("OK {usable} usable Sentinels. Quorum and failover authorization can be reached")),

@@ -135,6 +135,13 @@ fn ckquorum_is_ok_only_if_the_master_can_be_replaced() {
 }
 
 #[test]
+fn ckquorum_counts_no_sentinel_that_does_not_answer() {
+    let mut watched = watched(2171, 2172);
+    watched.masters[0].sentinels[0].at.is_disconnected = true;
+    assert!(ask(&watched, "sentinel ckquorum mymaster").0.contains(" 1 usable Sentinels"));
+}
+
+#[test]
 fn a_replica_can_be_unlisted_and_never_promoted() {
     let mut watched = watched(2171, 2172);
     watched.masters[0].replicas[0].priority = 0;
