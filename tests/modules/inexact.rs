@@ -38,11 +38,17 @@ fn the_feed_has_each_value_that_redis_would_compute_differently_once() {
     run_all(here, &["JSON.SET old $ [1,2,3]", "MULTI", "JSON.DEL old $[0,0]", "RENAME old twice", "EXEC"]);
     run_all(here, &["JSON.SET half $ [0.5] FPHA FP16", "JSON.SET space $ {}"]);
     assert_eq!(here.call(&[b"EVAL", b"return redis.call('JSON.SET', 'space', \"$[' a']\", 1)", b"0"]), Value::ok());
+    run_all(here, &["JSON.SET big $ 9223372036854775809", "JSON.NUMINCRBY big $ 1"]);
+    run_all(here, &["JSON.MSET nested $ {} plain $ {} short $ [1,2] listed $ [1,2]"]);
+    run_all(here, &["JSON.MSET nested $.a {} nested $.a.b 1", "JSON.MSET plain $.a 1 plain $.b 1"]);
+    run_all(here, &["JSON.NUMINCRBY short $[-5,1] 1", "JSON.NUMINCRBY plain $..a[-1] 1"]);
+    assert_eq!(here.call(&[b"JSON.DEL", b"listed", b"$[?(@ in [1])]"]), Value::Integer(1));
     run_all(here, &["TOPK.RESERVE large 5 9000 7 0.9", "TOPK.ADD large a", "INCR done"]);
     let commands = std::iter::repeat_with(|| feed.reply().expect("a command").elements());
     let restores = commands.take_while(|words| words[0].text() != "INCR").filter(|words| words[0].text() == "RESTORE");
     let sent: Vec<_> = restores.map(|words| (words[1].text(), words[3].clone())).collect();
-    assert_eq!(sent, ["top", "twice", "half", "space"].map(|key| (key.to_owned(), here.run(&format!("DUMP {key}")))));
+    let corrected = ["top", "twice", "half", "space", "big", "nested", "short", "listed"];
+    assert_eq!(sent, corrected.map(|key| (key.to_owned(), here.run(&format!("DUMP {key}")))));
     assert_names(&mut server, &["large"]);
 }
 

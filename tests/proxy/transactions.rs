@@ -37,6 +37,23 @@ fn a_cluster_runs_any_command_on_any_keys() {
     await_no_locks(&nodes);
 }
 
+/// Each shard applies its writes with the semantics of its workspace, also after a restart.
+#[test]
+fn a_transaction_has_the_corrected_results_of_json() {
+    let mut nodes = cluster();
+    let client = &mut proxied(&nodes.list[0]);
+    check(client, &["JSON.MSET {a} $ [7,8] {b} $ [9223372036854775809] => OK"]);
+    assert_eq!(exec(client, &["JSON.DEL {a} $[-5,1]", "JSON.NUMINCRBY {b} $[0] 1"]), "[1 [9223372036854775810]]");
+    assert!(client.run("JSON.MSET {a} $[0] 1 {b} $.no.where 1").is_error("ERR the path of value"));
+    let stored = ["JSON.MGET {a} {b} $ => [[[7]] [[9223372036854775810]]]"];
+    check(client, &stored);
+    nodes.list.iter_mut().for_each(|node| node.kill());
+    nodes.list.iter_mut().for_each(|node| node.relaunch());
+    nodes.await_answers();
+    nodes.await_whole();
+    check(&mut proxied(&nodes.list[0]), &stored);
+}
+
 /// A VM that has run scripts has less memory than a fresh one, and a replica may have either.
 #[test]
 fn a_transaction_stays_atomic_if_its_script_does_not_fit_in_a_used_vm() {

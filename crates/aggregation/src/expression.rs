@@ -1,7 +1,7 @@
 //! The expressions of APPLY and FILTER: their syntax tree and its evaluation.
 //!
 //! There is no type for truth: comparisons and logical operators give 1 or 0. A missing property is an error, except
-//! as the argument of `exists`.
+//! as the argument of `exists`, and in the FILTER of an index: there a condition that uses it is false.
 
 mod functions;
 mod lexer;
@@ -51,7 +51,7 @@ impl Expression {
         &self.properties
     }
 
-    /// Evaluates the expression as a condition. `values` has the value of each of [`Expression::properties`]. The work
+    /// Evaluates the expression as the FILTER of an index. `values` has the value of each of [`Expression::properties`]. The work
     /// has a fixed bound, so every replica gets the same answer.
     pub fn is_true(&self, values: &[Option<Value>]) -> Outcome<bool> {
         let check = |steps, _| match steps <= STANDALONE_STEPS_MAX {
@@ -59,7 +59,11 @@ impl Expression {
             false => Err("The expression takes too long to evaluate".into()),
         };
         let property = |at: usize| values.get(at)?.clone();
-        Ok(self.evaluate(&property, &mut Memory::for_results(), &Budget::new(&check))?.is_true())
+        let memory = &mut Memory::for_results();
+        let budget = &Budget::new(&check);
+        let mut evaluation =
+            Evaluation { names: &self.properties, property: &property, memory, budget, has_missed: false };
+        Ok(evaluation.unless_missing(&self.root)?.is_some_and(|value| value.is_true()))
     }
 
     /// Computes the value. `property` gets a position in [`Expression::properties`].
@@ -69,7 +73,7 @@ impl Expression {
         memory: &mut Memory,
         budget: &Budget<'_>,
     ) -> Outcome<Value> {
-        Evaluation { names: &self.properties, property, memory, budget }.value(&self.root)
+        Evaluation { names: &self.properties, property, memory, budget, has_missed: false }.value(&self.root)
     }
 }
 
@@ -78,13 +82,44 @@ struct Evaluation<'a> {
     property: &'a dyn Fn(usize) -> Option<Value>,
     memory: &'a mut Memory,
     budget: &'a Budget<'a>,
+    /// The last error is that of a missing property.
+    has_missed: bool,
 }
 
 impl Evaluation<'_> {
+    /// Like [`Self::value`], but `None` if the value needs a missing property. As a condition, that is false.
+    fn unless_missing(&mut self, node: &Node) -> Outcome<Option<Value>> {
+        let is_true = |value: Option<Value>| value.is_some_and(|value| value.is_true());
+        let value = match node {
+            Node::Not(operand) => Some(Value::boolean(!is_true(self.unless_missing(operand)?))),
+            Node::Chain(first, rest) => {
+                let mut left = self.unless_missing(first)?;
+                for (operator, right) in rest {
+                    left = match operator {
+                        Operator::Or => Some(Value::boolean(is_true(left) || is_true(self.unless_missing(right)?))),
+                        Operator::And => Some(Value::boolean(is_true(left) && is_true(self.unless_missing(right)?))),
+                        _ => match left.zip(self.unless_missing(right)?) {
+                            Some((left, right)) => Some(operator.apply(&left, || Ok(right))?),
+                            None => None,
+                        },
+                    };
+                }
+                left
+            }
+            _ => match self.value(node) {
+                Err(_) if std::mem::take(&mut self.has_missed) => None,
+                value => return value.map(Some),
+            },
+        };
+        spend_bytes(self.budget, size_of::<Value>())?;
+        Ok(value)
+    }
+
     fn value(&mut self, node: &Node) -> Outcome<Value> {
         let value = match node {
             Node::Literal(value) => value.clone(),
             Node::Property(at) => (self.property)(*at).ok_or_else(|| {
+                self.has_missed = true;
                 let name = &self.names[*at];
                 Error::new(format!(
                     "Could not find the value for a parameter name, consider using EXISTS if applicable for {name}"

@@ -38,4 +38,4 @@ pub use documents::{Column, Documents};
 pub use expression::Expression;
 pub use pipeline::Pipeline;
 pub use rows::{Row, Rows, write_rows};
-pub use value::{Value, format_number};
+pub use value::{EXACT_INTEGER_MAX, Value, format_number};

@@ -72,6 +72,7 @@ pub(crate) fn show(value: &Value) -> String {
     match value {
         Value::Null => "nil".to_owned(),
         Value::Number(number) => format_number(*number),
+        Value::BigInteger(integer) => integer.to_string(),
         Value::Text(text) => String::from_utf8_lossy(text).into_owned(),
         Value::List(items) => format!("[{}]", items.iter().map(show).collect::<Vec<_>>().join(",")),
     }

@@ -18,6 +18,10 @@ const NULL: u8 = 1;
 const NUMBER: u8 = 2;
 const TEXT: u8 = 3;
 const LIST: u8 = 4;
+/// A big integer travels as a text whose length has a redundant second byte, so that earlier releases read its digits.
+const PADDED_LENGTH: u8 = 0x80;
+/// A double holds every integer up to this one.
+pub const EXACT_INTEGER_MAX: u64 = 1 << f64::MANTISSA_DIGITS;
 
 /// The value of a property. A missing property is `None`, which differs from [`Value::Null`].
 #[derive(Clone, Debug, PartialEq)]
@@ -26,6 +30,8 @@ pub enum Value {
     Null,
     /// A number, which can be infinite or NaN.
     Number(f64),
+    /// An integer beyond [`EXACT_INTEGER_MAX`], such as an id. It compares and prints exactly; arithmetic rounds it.
+    BigInteger(Box<i128>),
     /// A string of any bytes.
     Text(Arc<[u8]>),
     /// An array.
@@ -38,6 +44,22 @@ impl Value {
         Self::Text(bytes.as_ref().into())
     }
 
+    /// A number that keeps all digits of this integer.
+    pub fn integer(integer: i128) -> Self {
+        match integer.unsigned_abs() > EXACT_INTEGER_MAX.into() {
+            true => Self::BigInteger(Box::new(integer)),
+            false => Self::Number(integer as f64),
+        }
+    }
+
+    /// The number that a text spells. An integer of up to 64 bits keeps all its digits.
+    pub fn parse_number(text: &[u8]) -> Option<Self> {
+        let number = parse_double(text)?;
+        let is_big = (EXACT_INTEGER_MAX as f64..=u64::MAX as f64).contains(&number.abs());
+        let integer = is_big.then(|| str::from_utf8(text).ok()?.parse().ok()).flatten();
+        Some(integer.map_or(Self::Number(number), Self::integer))
+    }
+
     /// The total order of SORTBY: null, numbers (NaN last), strings by their bytes, lists by their elements.
     ///
     /// Redis converts a string that it compares with a number. That is not a total order, so the result would depend on
@@ -45,6 +67,11 @@ impl Value {
     pub fn compare(&self, other: &Self) -> Ordering {
         match (self, other) {
             (Self::Number(a), Self::Number(b)) => a.partial_cmp(b).unwrap_or_else(|| a.is_nan().cmp(&b.is_nan())),
+            (Self::BigInteger(a), Self::BigInteger(b)) => a.cmp(b),
+            (Self::BigInteger(a), Self::Number(b)) => {
+                Self::Number(**a as f64).compare(other).then_with(|| (**a).cmp(&(*b as i128)))
+            }
+            (Self::Number(_), Self::BigInteger(_)) => other.compare(self).reverse(),
             (Self::Text(a), Self::Text(b)) => a.cmp(b),
             (Self::List(a), Self::List(b)) => {
                 let difference = a.iter().zip(b.iter()).map(|(a, b)| a.compare(b)).find(|order| order.is_ne());
@@ -59,6 +86,7 @@ impl Value {
         match self {
             Self::Null => reply.null(),
             Self::Number(number) => reply.bulk(format_number(*number)),
+            Self::BigInteger(integer) => reply.bulk(integer.to_string()),
             Self::Text(text) => reply.bulk(text),
             Self::List(items) => {
                 reply.array(items.len());
@@ -69,10 +97,15 @@ impl Value {
 
     /// Appends the encoding that [`Value::decode`] reads.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        out.push(self.tag());
+        out.push(if let Self::BigInteger(_) = self { TEXT } else { self.tag() });
         match self {
             Self::Null => {}
             Self::Number(number) => put_double(out, *number),
+            Self::BigInteger(integer) => {
+                let digits = integer.to_string();
+                out.extend([PADDED_LENGTH | u8::try_from(digits.len()).expect("an integer is short"), 0]);
+                out.extend_from_slice(digits.as_bytes());
+            }
             Self::Text(text) => put_bytes(out, text),
             Self::List(items) => {
                 put_count(out, items.len());
@@ -90,6 +123,9 @@ impl Value {
         match *input.split_off_first()? {
             NULL => Some(Self::Null),
             NUMBER => take_double(input).map(Self::Number),
+            TEXT if matches!(input, [PADDED_LENGTH..=u8::MAX, 0, ..]) => {
+                str::from_utf8(take_bytes(input)?).ok()?.parse().ok().map(Self::integer)
+            }
             TEXT => take_bytes(input).map(Self::text),
             LIST if levels > 0 => Some(Self::List(take_list(input, |it| Self::decode_nested(it, levels - 1))?.into())),
             _ => None,
@@ -99,7 +135,7 @@ impl Value {
     fn tag(&self) -> u8 {
         match self {
             Self::Null => NULL,
-            Self::Number(_) => NUMBER,
+            Self::Number(_) | Self::BigInteger(_) => NUMBER,
             Self::Text(_) => TEXT,
             Self::List(_) => LIST,
         }
@@ -111,9 +147,10 @@ impl Value {
     }
 
     /// The number, or the number that the whole string spells. As for `strtod`, the empty string spells 0.
-    pub(crate) fn to_number(&self) -> Option<f64> {
+    pub fn to_number(&self) -> Option<f64> {
         match self {
             Self::Number(number) => Some(*number),
+            Self::BigInteger(integer) => Some(**integer as f64),
             Self::Text(text) if text.is_empty() => Some(0.0),
             Self::Text(text) if text.eq_ignore_ascii_case(b"nan") => Some(f64::NAN),
             Self::Text(text) => parse_double(text),
@@ -126,6 +163,7 @@ impl Value {
         match self {
             Self::Null => false,
             Self::Number(number) => *number != 0.0,
+            Self::BigInteger(_) => true,
             Self::Text(text) => !text.is_empty(),
             Self::List(items) => !items.is_empty(),
         }
@@ -141,6 +179,7 @@ impl Value {
         size_of::<Self>()
             + match self {
                 Self::Null | Self::Number(_) => 0,
+                Self::BigInteger(_) => size_of::<i128>(),
                 Self::Text(text) => text.len(),
                 Self::List(items) => items.iter().map(Self::size_bytes).sum(),
             }
@@ -229,8 +268,18 @@ mod tests {
     }
 
     #[test]
+    fn an_earlier_release_reads_the_digits_of_a_big_integer() {
+        let mut bytes = Vec::new();
+        Value::integer(u64::MAX.into()).encode(&mut bytes);
+        assert_eq!((bytes[0], take_bytes(&mut &bytes[1..])), (TEXT, Some(&b"18446744073709551615"[..])));
+    }
+
+    #[test]
     fn values_are_ordered_and_survive_encoding() {
-        let numbers = [f64::NEG_INFINITY, 2.0, 10.0, f64::NAN].map(Value::Number);
+        let [low, two, ten, power, nan] =
+            [f64::NEG_INFINITY, 2.0, 10.0, (1_u64 << 60) as f64, f64::NAN].map(Value::Number);
+        let [below, above] = [-1, 1].map(|distance| Value::integer((1 << 60) + distance));
+        let numbers = [low, Value::integer(i64::MIN.into()), two, ten, below, power, above, nan];
         let lists = [Value::List([].into()), Value::List(numbers.clone().into())];
         let ascending = [&[Value::Null][..], &numbers, &["10", "2"].map(Value::text), &lists].concat();
         for (at, value) in ascending.iter().enumerate() {

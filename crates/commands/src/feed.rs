@@ -377,7 +377,7 @@ impl<'a> Change<'a> {
 }
 
 fn distinct(touched: &[TouchedKey], semantics: Semantics) -> impl Iterator<Item = &TouchedKey> {
-    let mut seen = (semantics == Semantics::V2 && touched.len() > LOOK_BACK_KEYS).then(BTreeSet::new);
+    let mut seen = (semantics >= Semantics::V2 && touched.len() > LOOK_BACK_KEYS).then(BTreeSet::new);
     touched.iter().enumerate().filter_map(move |(at, key)| {
         let is_first = match &mut seen {
             Some(seen) => seen.insert((key.database, &key.key)),

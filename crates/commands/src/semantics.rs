@@ -1,4 +1,4 @@
-//! Which commands behave differently under [`keyspace::Semantics::V1`] and `V2`.
+//! Which commands behave differently under the versions of [`keyspace::Semantics`].
 //!
 //! A log entry must have the same result on every release that reads its format. So a command changes its behaviour
 //! only under a new version of the semantics, and only entries of a new format select that version.
@@ -33,6 +33,20 @@
 //! | Lua code | runs as `scripting::Dialect::V1` | runs as `scripting::Dialect::V2` |
 //! | A command form that only AOFs and replication streams have | fails | runs if `Context::is_replayed` is set |
 //! | A relative TTL in a script of an AOF or a replication stream | counts from 1970 | counts from the entry's time |
+//!
+//! V3 corrects results that V2 has in common with Redis 8.8.0, against Redis's documentation.
+//!
+//! | Case | V2 | V3 |
+//! | --- | --- | --- |
+//! | JSON.MSET of a value that has no place | skips the value | fails |
+//! | A path of JSON.MSET that names one value | selects in the document before the command | sees the earlier values |
+//! | JSON arithmetic on an integer from 2^63 | gives a float | is exact, or fails |
+//! | Such an integer in a filter | is a float | is exact |
+//! | An index before the start of an array | selects the first element | selects nothing |
+//! | `in`, `nin`, `subsetof`, `anyof` and `noneof` after `@` | name a member | are operators |
+//! | `first` and `last` in TS.REVRANGE | follow the direction of the scan | follow time |
+//! | EMPTY at the ends of a range | omits the buckets, except for `twa` | reports those between two samples |
+//! | The neighbours of a bucket, for `twa` | may be samples that fail a filter | are the nearest numbers that pass |
 
 use keyspace::Semantics;
 use resp::{ArgumentRanges, Arguments};

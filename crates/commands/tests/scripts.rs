@@ -91,6 +91,27 @@ fn no_change_depends_on_the_encoder() {
     }
 }
 
+#[test]
+fn a_json_write_in_an_entry_of_an_earlier_release_keeps_its_result() {
+    for (line, document) in [
+        ("JSON.MSET k $.new {} k $.new.x 1 k $.no.x 1", r#"{"a":[7,8],"n":9223372036854775809,"new":{}}"#),
+        ("JSON.DEL k $.a[-5]", r#"{"a":[8],"n":9223372036854775809}"#),
+        ("JSON.DEL k '$.a[?(@ in [7])]'", r#"{"a":[7,8],"n":9223372036854775809}"#),
+        ("JSON.DEL k '$[?(@ == 9223372036854775810)]'", r#"{"a":[7,8]}"#),
+        ("JSON.NUMINCRBY k $.n 0", r#"{"a":[7,8],"n":9.223372036854776e18}"#),
+    ] {
+        let results = [keyspace::Semantics::V2, keyspace::Semantics::V3].map(|semantics| {
+            let mut client = Client::new(Settings::new([7, 11]));
+            client.semantics = semantics;
+            client.call(&words(r#"JSON.SET k $ '{"a":[7,8],"n":9223372036854775809}'"#));
+            client.call(&words(line));
+            String::from_utf8(client.call(&words("JSON.GET k")).as_bytes().unwrap().to_vec()).unwrap()
+        });
+        assert_eq!(results[0], document, "{line}");
+        assert_ne!(results[1], document, "{line}");
+    }
+}
+
 /// Every data command has a golden script that is named after it.
 #[test]
 fn every_row_has_a_script() {

@@ -5,6 +5,7 @@ mod growth;
 mod inspect;
 mod read;
 mod scalars;
+mod set_several;
 mod target;
 mod update;
 mod write;
@@ -43,7 +44,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::new("JSON.ARRTRIM",    5, Write(arrays::trim),          "1.0.0", "key path start:integer stop:integer",    "Keeps only a range of the elements of arrays.").grows(growth::MATCHES),
     Command::new("JSON.ARRINDEX",  -4, Read(arrays::index),          "1.0.0", INDEX,                                    "Finds the first element of arrays that equals a value."),
     Command::new("JSON.MGET",         -3, Read(read::get_several),   "1.0.0", "key... path",                 "Returns the values at a path in several documents.").with_keys(Keys::Range(1, -2, 1)).across_shards(AcrossShards::Split(ReplyMerge::KeyOrder)),
-    Command::new("JSON.MSET",         -4, Grow(write::set_several),  "2.6.0", "triplet=(key path value)...", "Sets values in several documents at once.").with_keys(Keys::Range(1, -1, 3)).grows(growth::TRIPLETS).across_shards(AcrossShards::SplitUnlessAnyFails),
+    Command::new("JSON.MSET",         -4, Grow(set_several::run),    "2.6.0", "triplet=(key path value)...", "Sets values in several documents at once.").with_keys(Keys::Range(1, -1, 3)).grows(growth::TRIPLETS).across_shards(AcrossShards::SplitUnlessAnyFails),
     Command::new("JSON.DEBUG",        -2, Container,                 "1.0.0", "",                            "Inspects documents.").with_keys(Keys::None),
     Command::new("JSON.DEBUG|MEMORY", -3, Read(inspect::memory),     "1.0.0", "key [path]",                  "Returns the memory of the values at a path, in bytes.").with_keys(Keys::One(2)),
     Command::new("JSON.DEBUG|HELP",    2, Read(inspect::help),       "1.0.0", "",                            "Lists the subcommands.").with_keys(Keys::None),

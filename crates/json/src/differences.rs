@@ -17,6 +17,8 @@ pub(crate) fn on_redis(name: &str, arguments: Arguments<'_>) -> Option<&'static 
     let may_delete_twice = |path: &str| {
         matches!(name, "JSON.DEL" | "JSON.FORGET") && (path.contains(',') || path.matches("..").count() > 1)
     };
-    let differs = paths.any(|path| Path(path).has_name_with_leading_space() || may_delete_twice(path));
+    let is_read_differently =
+        |path: Path<'_>| path.has_name_with_leading_space() || path.may_select_otherwise_on_redis();
+    let differs = paths.any(|path| is_read_differently(Path(path)) || may_delete_twice(path));
     differs.then_some("Redis reads a path of a write differently").or_else(|| from_redis(name, arguments))
 }

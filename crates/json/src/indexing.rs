@@ -7,9 +7,9 @@ use module_api::Outcome;
 
 use crate::document::Document;
 use crate::limits::Budget;
-use crate::path::{self, Path, Selector};
+use crate::path::{self, Dialect, Path, Selector};
 use crate::print::{self, Printer, Style};
-use crate::value::Value;
+use crate::value::{Number, Value};
 
 /// A parsed path.
 #[derive(Clone)]
@@ -32,9 +32,12 @@ pub enum JsonKind<'a> {
 }
 
 impl JsonPath {
-    /// Parses a JSONPath or a legacy path.
+    /// Parses a JSONPath or a legacy path. Unlike in JSON.GET, `$name` means `$.name`.
     pub fn parse(text: &str) -> Outcome<Self> {
-        Ok(Self(Path(text).parse()?.into()))
+        let dotted = text.strip_prefix('$').filter(|_| Path(text).is_legacy()).map(|rest| format!("$.{rest}"));
+        let selectors = Path(dotted.as_deref().unwrap_or(text)).parse(Dialect::Current);
+        // The definition of an index may come from an earlier release.
+        Ok(Self(selectors.or_else(|why| Path(text).parse(Dialect::Frozen).map_err(|_| why))?.into()))
     }
 
     /// The values that the path selects. Fails if that takes too many steps.
@@ -60,6 +63,11 @@ impl<'a> JsonValue<'a> {
             Value::Array(_) => JsonKind::Array,
             Value::Object(_) => JsonKind::Object,
         }
+    }
+
+    /// The exact value of an integer.
+    pub fn integer(self) -> Option<i128> {
+        if let Value::Number(number) = self.0 { Number::to_integer(number) } else { None }
     }
 
     /// The elements of an array. Any other value has none.

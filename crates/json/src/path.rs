@@ -11,7 +11,7 @@ mod syntax;
 use module_api::Outcome;
 
 pub(crate) use select::{Match, clamped, locations, measure, values};
-pub(crate) use syntax::Selector;
+pub(crate) use syntax::{Dialect, Selector};
 
 /// A path as the client has written it. As in Redis, it is parsed only if the key exists.
 #[derive(Clone, Copy)]
@@ -32,7 +32,10 @@ impl Path<'_> {
     /// Whether the path is valid and can have several matches. Most other paths are told without parsing.
     pub(crate) fn can_match_many(self) -> bool {
         (self.0.contains(['*', '?', ',', ':']) || self.0.contains(".."))
-            && self.parse().is_ok_and(|selectors| !selectors.iter().all(Selector::is_single))
+            && self
+                .parse(Dialect::Current)
+                .or_else(|_| self.parse(Dialect::Frozen))
+                .is_ok_and(|selectors| !selectors.iter().all(Selector::is_single))
     }
 
     /// Whether the path has a name such as `[' a']`, which Redis reads as `['a']`.
@@ -40,12 +43,17 @@ impl Path<'_> {
         self.0.split(['[', ',']).skip(1).any(|name| matches!(name.trim_start().as_bytes(), [b'\'' | b'"', b' ', ..]))
     }
 
-    pub(crate) fn parse(self) -> Outcome<Vec<Selector>> {
+    /// Whether Redis 8.8 may select other values, although the path selects some here.
+    pub(crate) fn may_select_otherwise_on_redis(self) -> bool {
+        self.can_match_many() && self.parse(Dialect::Current).is_ok_and(|selectors| syntax::needs_current(&selectors))
+    }
+
+    pub(crate) fn parse(self, dialect: Dialect) -> Outcome<Vec<Selector>> {
         match self.0 {
             _ if self.is_root() => Ok(Vec::new()),
-            text if !self.is_legacy() => parser::parse(text),
-            text if text.starts_with('.') => parser::parse(&format!("${text}")),
-            text => parser::parse(&format!("$.{text}")),
+            text if !self.is_legacy() => parser::parse(text, dialect),
+            text if text.starts_with('.') => parser::parse(&format!("${text}"), dialect),
+            text => parser::parse(&format!("$.{text}"), dialect),
         }
     }
 }

@@ -26,7 +26,7 @@ pub(crate) use sequence::{Iter, Tree};
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Number {
     Integer(i64),
-    /// An integer above `i64::MAX`. Arithmetic treats it as a float, as Redis does.
+    /// An integer above `i64::MAX`.
     Unsigned(u64),
     /// Always finite.
     Float(f64),
@@ -35,6 +35,14 @@ pub(crate) enum Number {
 impl Number {
     pub(crate) fn of_unsigned(number: u64) -> Self {
         i64::try_from(number).map_or(Self::Unsigned(number), Self::Integer)
+    }
+
+    pub(crate) fn to_integer(self) -> Option<i128> {
+        match self {
+            Self::Integer(number) => Some(number.into()),
+            Self::Unsigned(number) => Some(number.into()),
+            Self::Float(_) => None,
+        }
     }
 
     pub(crate) fn to_float(self) -> f64 {

@@ -17,12 +17,14 @@ const SEARCHED_BYTES_PER_STEP: usize = 32;
 
 /// The version of the commands' behaviour. The format of the log entry selects it, so an entry has the same result on
 /// every release that can read it. `commands::semantics` lists the differences.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Semantics {
     /// For log entries of formats 1 to 3.
     V1,
-    /// For log entries of format 4, and for reads that do not go through the log.
+    /// For log entries of formats 4 to 6.
     V2,
+    /// For log entries of format 7, and for reads that do not go through the log. Only commands of modules differ from V2.
+    V3,
 }
 
 /// The database, the time and the seed of one command.
@@ -49,6 +51,8 @@ pub struct Context {
     pub stores_result: Cell<bool>,
     /// Set by an XADD with an idempotent id: whether the stream entry was a duplicate.
     pub found_duplicate: Cell<bool>,
+    /// Set by a write of a module: why Redis would store another value for the same command.
+    pub differs_on_redis: Cell<Option<&'static str>>,
     /// Expired keys that the command found while active expiry is off: see [`crate::Keyspace::expires_actively`].
     pub(crate) expired_keys: RefCell<Vec<Box<[u8]>>>,
     /// How many keys were looked up for reading and found.
@@ -105,6 +109,7 @@ impl Context {
             expired_by_wall_clock,
             stores_result,
             found_duplicate: Cell::new(false),
+            differs_on_redis: Cell::new(None),
             expired_keys,
             hits,
             misses,
@@ -113,7 +118,7 @@ impl Context {
             marked,
             no_touch: false,
             last_slot: None,
-            semantics: Semantics::V2,
+            semantics: Semantics::V3,
             is_replayed: false,
             swaps_expired_keys: false,
             is_in_script: false,

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use frostem::{Algorithm, Stemmer};
 use module_api::Outcome;
-use rust_stemmers::{Algorithm, Stemmer};
 
 use crate::error::{bad_query, unsupported};
 
@@ -24,7 +24,8 @@ const LANGUAGES: [(&str, Algorithm); 17] = [
     ("english", Algorithm::English),
     ("arabic", Algorithm::Arabic),
     ("danish", Algorithm::Danish),
-    ("dutch", Algorithm::Dutch),
+    // Snowball 3 has another default for Dutch than the version in Redis.
+    ("dutch", Algorithm::DutchPorter),
     ("finnish", Algorithm::Finnish),
     ("french", Algorithm::French),
     ("german", Algorithm::German),
@@ -40,12 +41,12 @@ const LANGUAGES: [(&str, Algorithm); 17] = [
     ("turkish", Algorithm::Turkish),
 ];
 
+/// An earlier release could not read the definition of an index in one of these.
 const UNSUPPORTED_LANGUAGES: [&str; 12] = [
     "armenian",
     "basque",
     "catalan",
     "chinese",
-    // The stemmer of rust-stemmers 1.2 panics on ordinary words, such as "αντιθετε".
     "greek",
     "hindi",
     "indonesian",
@@ -81,8 +82,9 @@ impl Language {
     /// The stem of a word of a query. It may be the word itself.
     pub(crate) fn stem(self, word: &[u8]) -> Cow<'_, [u8]> {
         let text = str::from_utf8(word).ok().filter(|text| text.len() <= STEMMED_BYTES_MAX);
-        match text.map(|text| Stemmer::create(LANGUAGES[self.0].1).stem(text)) {
+        match text.map(|text| Stemmer::new(LANGUAGES[self.0].1).stem(text)) {
             Some(Cow::Owned(stem)) if !stem.is_empty() => stem.into_bytes().into(),
+            Some(Cow::Borrowed(stem)) if !stem.is_empty() => stem.as_bytes().into(),
             _ => word.into(),
         }
     }
@@ -197,5 +199,27 @@ mod tests {
         assert_eq!(Language::parse(b"German").unwrap().stem("häuser".as_bytes()), &b"haus"[..]);
         assert_eq!(lowercase("ΟΔΟΣ".as_bytes()), lowercase("οδος".as_bytes()));
         assert_eq!(lowercase(&b"A\xffB"[..]), &b"a\xffb"[..]);
+        let russian = Language::parse(b"russian").unwrap();
+        assert_eq!(russian.stem("зелёный".as_bytes()), russian.stem("зеленый".as_bytes()));
+    }
+
+    /// A panic while a key is indexed would end every replica.
+    #[test]
+    fn no_word_makes_a_stemmer_panic() {
+        let alphabets = [
+            "aeiouylnrstdgkmbhcvjqx'",
+            "aeinsäöüßéèêëïáíóúãõçñåæøőűışğăâîșțln",
+            "аеиоуыяюёйвгнмстлшщьх",
+            "اأإآلويهةنتمكبفسىئؤًّـ",
+            "அஆஇஉஎகஙசடணதநபமயரலவளறனாிீுூெேைொோ்",
+            "aé😀яل்",
+        ];
+        let mut random = keyspace::Random::new(1);
+        for letters in alphabets.map(|alphabet| alphabet.chars().collect::<Vec<_>>()) {
+            for _ in 0..1500 {
+                let word: String = (0..=random.below(9)).map(|_| letters[random.below(letters.len())]).collect();
+                (0..LANGUAGES.len()).for_each(|at| assert!(!Language(at).stem(word.as_bytes()).is_empty()));
+            }
+        }
     }
 }

@@ -32,8 +32,9 @@ pub(crate) fn unknown_property(name: &str) -> Error {
     Error::new(format!("SEARCH_PROP_NOT_FOUND Property `{}` not loaded nor in schema", shown(name.as_bytes())))
 }
 
+/// Libraries look for the words of Redis 8.8, or for one of the two phrases of Redis Stack.
 pub(crate) fn no_index(name: &[u8]) -> Error {
-    Error::new(format!("SEARCH_INDEX_NOT_FOUND Index not found: {}", shown(name)))
+    Error::new(format!("SEARCH_INDEX_NOT_FOUND Index not found: {} (Unknown index name: no such index)", shown(name)))
 }
 
 /// Refuses something that Redis has.

@@ -105,7 +105,7 @@ impl<'a> Source<'a> {
 /// Converts the text of a NUMERIC field of a hash into its number.
 pub(crate) fn typed(value: Value, field: &Field) -> Value {
     match (&value, field.kind) {
-        (Value::Text(text), FieldKind::Numeric) => parse_double(text).map_or(value, Value::Number),
+        (Value::Text(text), FieldKind::Numeric) => Value::parse_number(text).unwrap_or(value),
         _ => value,
     }
 }
@@ -114,7 +114,7 @@ fn to_value(value: JsonValue<'_>) -> Value {
     match value.kind() {
         JsonKind::Null => Value::Null,
         JsonKind::Bool(is_true) => Value::Number(f64::from(u8::from(is_true))),
-        JsonKind::Number(number) => Value::Number(number),
+        JsonKind::Number(number) => value.integer().map_or(Value::Number(number), Value::integer),
         JsonKind::String(text) => Value::text(text),
         JsonKind::Array | JsonKind::Object => Value::text(value.to_text()),
     }

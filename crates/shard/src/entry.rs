@@ -56,6 +56,7 @@
 //!
 //! Version 7 has no scripts, but their effects (`evaluation.rs`). Evaluated items come before the other items.
 //! Its change feed corrects values (`state_machine/corrections.rs`), so it also takes the commands of version 4.
+//! Its commands of modules have corrected results (`semantics.rs` in the `commands` crate).
 //! Imports are written in version 7 too. Their SWAPDB then keeps expired keys.
 //!
 //! The deletions of evicted keys form an entry of their own. Deletions need no randomness, so the seed
@@ -109,8 +110,9 @@ pub const FEED_FORK_FORMAT: u8 = 7;
 pub const CHECK_FORMAT: u8 = 7;
 /// The first format whose `maxmemory-policy` may be `volatile-lrm` or `allkeys-lrm`.
 pub const LRM_FORMAT: u8 = 7;
-/// The first entry format whose change feed corrects the values that Redis computes differently.
-pub(crate) const CORRECTIONS_FORMAT: u8 = 7;
+/// The first entry format whose commands run with [`Semantics::V3`], and whose change feed corrects the values that
+/// Redis computes differently.
+pub const CORRECTIONS_FORMAT: u8 = 7;
 
 /// The most expired keys that are removed before the commands of one entry. Later entries remove the rest.
 pub(crate) const EXPIRED_KEYS_PER_ENTRY: usize = 64;
@@ -249,7 +251,11 @@ pub(crate) struct Header {
 impl Header {
     /// The semantics of the entry's commands.
     pub(crate) const fn semantics(&self) -> Semantics {
-        if self.version >= SEMANTICS_FORMAT { Semantics::V2 } else { Semantics::V1 }
+        match self.version {
+            CORRECTIONS_FORMAT.. => Semantics::V3,
+            SEMANTICS_FORMAT.. => Semantics::V2,
+            _ => Semantics::V1,
+        }
     }
 
     /// Whether the entry deletes keys that the leader has evicted.

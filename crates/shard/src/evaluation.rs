@@ -110,7 +110,7 @@ fn evaluate_in(
     engine.follow(&data.scripts.functions);
     let now_ms = header.now_ms.max(data.clock_ms());
     let is_dry_run = sealed.evaluation == Some(EvaluationKind::DryRun);
-    let semantics = if is_dry_run { header.semantics() } else { Semantics::V2 };
+    let semantics = if is_dry_run { header.semantics() } else { Semantics::V3 };
     let mut overlay = Overlay::new(&data, now_ms, interest.events);
     if is_dry_run {
         overlay.begin_dry_run(semantics);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use commands::{Flags, KeySpecFlags, Spec, TooMuchWork};
-use keyspace::{Context, Keyspace};
+use keyspace::{Context, Keyspace, Semantics};
 use resp::{ArgumentRanges, Arguments, Reply};
 use search::IndexGrowth;
 use slot::{Slot, SlotSet};
@@ -43,7 +43,8 @@ impl Workspace {
     /// Creates a workspace without keys, whose commands run at `time_ms`. That time is not before the log clock.
     pub fn new(data: &Data, time_ms: u64, seed: u64) -> Self {
         let (time_ms, settings) = (time_ms.max(data.clock_ms()), *data.settings());
-        let part = Part { time_ms, reads: ReadSet::Keys(Vec::new()), settings, writes: Vec::new() };
+        let part =
+            Part { time_ms, reads: ReadSet::Keys(Vec::new()), settings, semantics: Semantics::V2, writes: Vec::new() };
         let (keyspace, copied) = (data.empty_copy(), BTreeSet::new());
         Self {
             keyspace,
@@ -75,6 +76,11 @@ impl Workspace {
         workspace.keyspace.report_events(keyspace::EventClasses::NONE);
         workspace.part.reads = ReadSet::All(data.revision());
         Ok(workspace)
+    }
+
+    /// Lets the commands run with [`Semantics::V3`]. Call it before the first one, if the group may write that format.
+    pub fn use_corrections(&mut self) {
+        self.part.semantics = Semantics::V3;
     }
 
     /// Copies a key into the workspace, unless it is there.
@@ -196,7 +202,7 @@ impl Workspace {
     }
 
     fn context_of(&self, operation: &Operation) -> Context {
-        let mut context = operation.context(self.part.time_ms, self.seed);
+        let mut context = self.part.context(operation, self.seed);
         context.working_bytes_max = self.working_bytes_max;
         context
     }
@@ -255,7 +261,13 @@ impl Workspace {
     }
 
     /// Frees the copies, and returns what the transaction has done.
-    pub fn into_part(self) -> Part {
+    pub fn into_part(mut self) -> Part {
+        let mut ranges = ArgumentRanges::default();
+        let mut specs = self.part.writes.iter().filter_map(|(_, write)| Some(write.parse(&mut ranges)?.0));
+        // The older format suffices.
+        if !specs.any(|spec| spec.origin.is_some()) {
+            self.part.semantics = Semantics::V2;
+        }
         self.part
     }
 }

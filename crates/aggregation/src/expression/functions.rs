@@ -112,6 +112,6 @@ fn location(value: &Value) -> Option<Position> {
             let (longitude, latitude) = str::from_utf8(text).ok()?.trim().split_once([',', ' '])?;
             Position::new(parse_double(longitude.as_bytes())?, parse_double(latitude.trim().as_bytes())?)
         }
-        Value::Null | Value::List(_) => None,
+        Value::Null | Value::BigInteger(_) | Value::List(_) => None,
     }
 }

@@ -72,7 +72,8 @@ impl<'a> Lexer<'a> {
 fn scan(text: &[u8]) -> Option<(Token<'_>, usize)> {
     if let Some(length) = number_length(text) {
         let number = str::from_utf8(&text[..length]).ok()?.parse().ok()?;
-        return Some((Token::Literal(Value::Number(number)), length));
+        let exact = Value::parse_number(&text[..length]).filter(|value| matches!(value, Value::BigInteger(_)));
+        return Some((Token::Literal(exact.unwrap_or(Value::Number(number))), length));
     }
     if let Some((spelling, operator)) = Operator::SPELLINGS.iter().find(|(it, _)| text.starts_with(it.as_bytes())) {
         return Some((Token::Operator(*operator), spelling.len()));

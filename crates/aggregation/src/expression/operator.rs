@@ -96,8 +96,15 @@ fn order(left: &Value, right: &Value, holds: fn(Ordering) -> bool) -> Outcome<Va
 fn compare(left: &Value, right: &Value) -> Option<Ordering> {
     match (left, right) {
         (Value::Null, _) | (_, Value::Null) | (Value::Text(_), Value::Text(_)) => Some(left.compare(right)),
+        (Value::BigInteger(_), Value::BigInteger(_)) => Some(left.compare(right)),
+        (Value::BigInteger(_), Value::Text(text)) if let Some(right) = Value::parse_number(text) => {
+            compare(left, &right)
+        }
+        (Value::Text(text), Value::BigInteger(_)) if let Some(left) = Value::parse_number(text) => {
+            compare(&left, right)
+        }
         // NaN equals every number.
-        (Value::Number(_), _) | (_, Value::Number(_)) => {
+        (Value::Number(_) | Value::BigInteger(_), _) | (_, Value::Number(_) | Value::BigInteger(_)) => {
             Some(left.to_number()?.partial_cmp(&right.to_number()?).unwrap_or(Ordering::Equal))
         }
         (Value::List(left), Value::List(right)) => match left.first().zip(right.first()) {

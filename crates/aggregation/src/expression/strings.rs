@@ -26,7 +26,7 @@ pub(super) fn text_argument<'a>(function: &str, arguments: &'a [Value], at: usiz
 /// Redis's message names the check that failed, and the type by its internal number.
 fn type_error(function: &str, value: &Value, at: usize, check: &str) -> Error {
     let code = match value {
-        Value::Number(_) => 1,
+        Value::Number(_) | Value::BigInteger(_) => 1,
         Value::Text(_) => 2,
         Value::Null => 3,
         Value::List(_) => 5,
@@ -86,6 +86,7 @@ fn occurrences(text: &[u8], pattern: &[u8]) -> usize {
 pub(super) fn substring(arguments: &[Value]) -> Outcome<Value> {
     let integer = |at: usize| match &arguments[at] {
         Value::Number(number) => Ok(*number as i64),
+        Value::BigInteger(integer) => Ok(**integer as f64 as i64),
         other => Err(type_error("substr", other, at, "VALIDATE_ARG__TYPE(v, RSValueType_Number)")),
     };
     let (offset, length) = (integer(1)?, integer(2)?);
@@ -114,6 +115,7 @@ pub(super) fn format(arguments: &[Value]) -> Outcome<Value> {
             _ if specifier != b's' => return Err("Unknown format specifier passed".into()),
             Value::Null => out.extend_from_slice(b"(null)"),
             Value::Number(number) => out.extend_from_slice(format_number(*number).as_bytes()),
+            Value::BigInteger(integer) => out.extend_from_slice(integer.to_string().as_bytes()),
             Value::Text(text) => out.extend_from_slice(text),
             Value::List(_) => {}
         }
@@ -147,6 +149,7 @@ pub(super) fn split(arguments: &[Value]) -> Outcome<Value> {
 pub(super) fn to_text(arguments: &[Value]) -> Outcome<Value> {
     Ok(match &arguments[0] {
         Value::Number(number) => Value::text(format_number(*number)),
+        Value::BigInteger(integer) => Value::text(integer.to_string()),
         text @ Value::Text(_) => text.clone(),
         Value::Null | Value::List(_) => Value::text(""),
     })

@@ -33,7 +33,7 @@ impl FeedEncoder {
     /// Adds a command that carries stream state for Redis 8.8. Under [`Semantics::V1`] it only records that the feed
     /// lacks this state.
     pub(super) fn push_stream_state(&mut self, database: usize, words: &[&[u8]], semantics: Semantics) {
-        let is_in_feed = semantics == Semantics::V2;
+        let is_in_feed = semantics >= Semantics::V2;
         if self.stream_state.as_ref().is_none_or(|previous| previous.is_in_feed && !is_in_feed) {
             self.stream_state = Some(StreamState { key: words[1].into(), is_in_feed });
         }

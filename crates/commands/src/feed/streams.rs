@@ -43,7 +43,7 @@ fn has(arguments: Arguments<'_>, words: &[&[u8]]) -> bool {
 /// Propagates `XADD key [NOMKSTREAM] [KEEPREF] [IDMP ... | IDMPAUTO ...] [MAXLEN | MINID ...] id field value ...`.
 fn add(encoder: &mut FeedEncoder, keyspace: &Keyspace, change: &Change<'_>) -> bool {
     let (arguments, mut at, mut is_trimmed) = (change.arguments, 2, false);
-    let (is_v2, mut is_idempotent) = (change.context.semantics == Semantics::V2, false);
+    let (is_v2, mut is_idempotent) = (change.context.semantics >= Semantics::V2, false);
     loop {
         if is(arguments, at, b"NOMKSTREAM") || is(arguments, at, b"KEEPREF") {
             at += 1;
@@ -135,7 +135,7 @@ fn read_group(encoder: &mut FeedEncoder, keyspace: &Keyspace, change: &Change<'_
     }
     let (Some(group), Some(consumer)) = (arguments.get(2), arguments.get(3)) else { return false };
     let is_noack = options().skip(3).any(|word| word.eq_ignore_ascii_case(b"NOACK"));
-    let is_v2 = change.context.semantics == Semantics::V2;
+    let is_v2 = change.context.semantics >= Semantics::V2;
     let repeats_key = BTreeSet::from_iter(arguments.between(first..first + count)).len() < count;
     if is_v2 && (repeats_key || options().skip(3).any(|word| word.eq_ignore_ascii_case(b"GROUP"))) {
         return false;
@@ -244,7 +244,7 @@ fn propagate_pending(
     let consumer_bytes =
         |id: &StreamId| found.pending(*id).and_then(|pending| pending.consumer()).map_or(0, |name| name.len());
     let names_bytes: usize = ids.iter().map(|id| key.len() + group.len() + consumer_bytes(id)).sum();
-    if change.context.semantics == Semantics::V2 && names_bytes > NAMES_BYTES_MAX {
+    if change.context.semantics >= Semantics::V2 && names_bytes > NAMES_BYTES_MAX {
         return false;
     }
     let last = found.last_id.to_string();

@@ -33,7 +33,7 @@ impl FeedEncoder {
                 matches!(&collection, Collection::Stream(stream) if rdb::needs_redis_8(stream, context.now_ms));
             let value = match context.semantics {
                 Semantics::V1 => Value::Collection(collection),
-                Semantics::V2 => rdb::without_empty_chunks(Value::Collection(collection)),
+                Semantics::V2 | Semantics::V3 => rdb::without_empty_chunks(Value::Collection(collection)),
             };
             let payload = rdb::dump(&value);
             let expiry = expiry.unwrap_or_else(|| "0".to_owned());
@@ -122,7 +122,7 @@ impl FeedEncoder {
         };
         let (mut set, mut gone, mut left) = (vec![&b"HSET"[..], key], vec![&b"HDEL"[..], key], Vec::new());
         let mut seen =
-            (matches!(fields, ChangedFields::Set) && change.context.semantics == Semantics::V2).then(BTreeSet::new);
+            (matches!(fields, ChangedFields::Set) && change.context.semantics >= Semantics::V2).then(BTreeSet::new);
         for field in arguments
             .iter()
             .skip(first)

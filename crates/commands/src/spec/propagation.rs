@@ -33,7 +33,7 @@ impl Propagation {
     /// What applies under these semantics. Under V2, the options of stream commands reach the replicas.
     pub(crate) fn under(self, semantics: Semantics) -> Self {
         match self {
-            Self::First(_) | Self::Stream(StreamChange::CreateGroup) if semantics == Semantics::V2 => Self::Verbatim,
+            Self::First(_) | Self::Stream(StreamChange::CreateGroup) if semantics >= Semantics::V2 => Self::Verbatim,
             _ => self,
         }
     }

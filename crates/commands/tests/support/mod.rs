@@ -10,6 +10,7 @@ pub(crate) struct Client {
     pub(crate) now_ms: u64,
     pub(crate) database: usize,
     pub(crate) protocol: Protocol,
+    pub(crate) semantics: keyspace::Semantics,
     /// The keys that reads did not find, if misses are reported.
     pub(crate) missed: Vec<Box<[u8]>>,
     /// The most steps of background work that search indexes get after each command.
@@ -27,6 +28,7 @@ impl Client {
             now_ms: 1_700_000_000_000,
             database: 0,
             protocol: Protocol::Resp2,
+            semantics: keyspace::Semantics::V3,
             missed: Vec::new(),
             index_steps: usize::MAX,
             catalog: Catalog::default(),
@@ -55,7 +57,8 @@ impl Client {
             return reply;
         }
         self.seed += 1;
-        let context = Context::of_entry(self.database, self.now_ms, self.seed);
+        let mut context = Context::of_entry(self.database, self.now_ms, self.seed);
+        context.semantics = self.semantics;
         match resolve(arguments) {
             Err(error) => reply.error(error.to_string()),
             Ok(spec) => match spec.handler {

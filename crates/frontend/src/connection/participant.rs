@@ -12,9 +12,9 @@ use platform::tasks::{self, LocalFuture};
 use proxy::transaction::step::{AttemptId, RunReply, RunStep, Step, UNSUPPORTED, WATCH_FAILED};
 use resp::{ArgumentRanges, Reply};
 use shard::{
-    Admission, BUSY, Claim, ClaimState, Data, KeyRefusal, KeySet, LOCKED, LogStep, MISCONF, Marker, MemoryReservation,
-    NODE_OOM, Part, PlaceInLine, Replica, RequestState, Shard, TRANSACTIONS_FORMAT, TransactionId, TransitClaim,
-    WaiterClaim, Workspace,
+    Admission, BUSY, CORRECTIONS_FORMAT, Claim, ClaimState, Data, KeyRefusal, KeySet, LOCKED, LogStep, MISCONF, Marker,
+    MemoryReservation, NODE_OOM, Part, PlaceInLine, Replica, RequestState, Shard, TRANSACTIONS_FORMAT, TransactionId,
+    TransitClaim, WaiterClaim, Workspace,
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
@@ -168,10 +168,14 @@ impl Connection {
                     let now_ms = control.time_ms();
                     let time_ms = proposed_ms.clamp(now_ms.saturating_sub(TIME_BEHIND_MAX_MS), now_ms);
                     let (time_ms, seed) = (known.stopped_clock_ms.unwrap_or(time_ms), control.random.next_u64());
-                    match run.has_all_keys {
+                    let mut workspace = match run.has_all_keys {
                         true => Workspace::with_all_keys(&data, time_ms, seed)?,
                         false => Workspace::new(&data, time_ms, seed),
+                    };
+                    if shard.formats.allows(CORRECTIONS_FORMAT) {
+                        workspace.use_corrections();
                     }
+                    workspace
                 }
                 // Without a workspace, the earlier steps have run on another leader or connection.
                 None => known.workspace.take().ok_or(Failure::NotHere)?,

@@ -6,7 +6,7 @@ use resp::Arguments;
 
 use super::target::root;
 use crate::limits::{Budget, DOCUMENT_BYTES_MAX};
-use crate::path::{self, Path};
+use crate::path::{self, Dialect, Path};
 
 /// For `key path value...`.
 pub(super) const ONE_PATH: GrowthRule = GrowthRule::Varies(
@@ -45,7 +45,7 @@ fn estimate(
     key_at: usize,
     end: usize,
 ) -> Option<usize> {
-    let selectors = wide_path(arguments, key_at)?.parse().ok()?;
+    let selectors = wide_path(arguments, key_at)?.parse(Dialect::of(context)).ok()?;
     let root = root(keyspace, context, arguments.get(key_at)?).ok()??;
     // A float of three characters takes nine bytes.
     let value_bytes: usize = arguments.between(key_at + 2..end).map(|text| 16 + 3 * text.len()).sum();

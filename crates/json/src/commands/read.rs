@@ -8,7 +8,7 @@ use resp::{Protocol, Reply};
 
 use super::target::{NO_PATH, Target, root};
 use crate::limits::{Budget, FORMATTED_BYTES_MAX, RESULT_TOO_LARGE};
-use crate::path::{self, Path, Selector};
+use crate::path::{self, Dialect, Path, Selector};
 use crate::print::{Printer, Style};
 use crate::reply::{Expansion, FORMAT_NEEDS_RESP3, write_tagged};
 use crate::value::{Kind, Value};
@@ -56,7 +56,8 @@ pub(super) fn get(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, r
         reply.null();
         return Ok(());
     };
-    let parsed = |paths: &[Path<'_>]| paths.iter().map(|path| path.parse()).collect::<Outcome<Vec<_>>>();
+    let parsed =
+        |paths: &[Path<'_>]| paths.iter().map(|path| path.parse(Dialect::of(context))).collect::<Outcome<Vec<_>>>();
     let mut budget = Budget::for_read(root.size(), context);
     if let Some(expansion) = expansion {
         return expand(&parsed(&paths)?, root, (expansion, style), &mut budget, reply);
@@ -66,7 +67,7 @@ pub(super) fn get(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, r
         if is_legacy { printer.value(values[0]) } else { printer.array(values) }
     };
     if let [path] = paths[..] {
-        print(&mut printer, results(&path.parse()?, root, is_legacy, &mut budget)?);
+        print(&mut printer, results(&path.parse(Dialect::of(context))?, root, is_legacy, &mut budget)?);
     } else {
         let mut seen = BTreeSet::new();
         paths.retain(|path| seen.insert(path.0));
@@ -114,7 +115,7 @@ fn results<'a>(path: &'a [Selector], root: Value<'a>, is_legacy: bool, budget: &
 pub(super) fn get_several(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let keys = (1..args.remaining()).map(|_| args.bytes()).collect::<Outcome<Vec<_>>>()?;
     let path = Path(args.text()?);
-    let selectors = path.parse()?;
+    let selectors = path.parse(Dialect::of(context))?;
     reply.array(keys.len());
     for key in keys {
         // As with MGET, a key of another type counts as missing.

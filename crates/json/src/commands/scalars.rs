@@ -7,7 +7,7 @@ use resp::{Protocol, Reply};
 use super::target::{Target, wrong_type};
 use super::update::Update;
 use crate::parse::parse_operand;
-use crate::path::Path;
+use crate::path::{Dialect, Path};
 use crate::print::{self, Printer, Style};
 use crate::reply::write_number;
 use crate::value::{Node, Number, Value};
@@ -16,24 +16,24 @@ use crate::value::{Node, Number, Value};
 struct Arithmetic {
     event: &'static str,
     /// `None` on overflow.
-    on_integers: fn(i64, i64) -> Option<i64>,
+    on_integers: fn(i128, i128) -> Option<i128>,
     on_floats: fn(f64, f64) -> f64,
 }
 
 pub(super) fn add(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let sum =
-        Arithmetic { event: "json.numincrby", on_integers: i64::checked_add, on_floats: |one, other| one + other };
+        Arithmetic { event: "json.numincrby", on_integers: i128::checked_add, on_floats: |one, other| one + other };
     sum.run(keyspace, args, context, reply)
 }
 
 pub(super) fn multiply(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let product =
-        Arithmetic { event: "json.nummultby", on_integers: i64::checked_mul, on_floats: |one, other| one * other };
+        Arithmetic { event: "json.nummultby", on_integers: i128::checked_mul, on_floats: |one, other| one * other };
     product.run(keyspace, args, context, reply)
 }
 
 pub(super) fn power(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
-    let on_integers = |base: i64, exponent| base.checked_pow(u32::try_from(exponent).ok()?);
+    let on_integers = |base: i128, exponent| base.checked_pow(u32::try_from(exponent).ok()?);
     Arithmetic { event: "json.numpowby", on_integers, on_floats: libm::pow }.run(keyspace, args, context, reply)
 }
 
@@ -49,7 +49,7 @@ impl Arithmetic {
                 else {
                     return Err("bad input number".into());
                 };
-                let result = self.apply(number, operand)?;
+                let result = self.apply(number, operand, context)?;
                 *node = Node::of(Value::Number(result));
                 Ok(Some(result))
             })?;
@@ -66,11 +66,22 @@ impl Arithmetic {
         Ok(())
     }
 
-    fn apply(&self, number: Number, operand: Number) -> Outcome<Number> {
-        if let (Number::Integer(number), Number::Integer(operand)) = (number, operand) {
-            return (self.on_integers)(number, operand)
-                .map(Number::Integer)
-                .ok_or_else(|| "ERR numeric overflow".into());
+    fn apply(&self, number: Number, operand: Number, context: &Context) -> Outcome<Number> {
+        let is_unsigned = matches!(number, Number::Unsigned(_)) || matches!(operand, Number::Unsigned(_));
+        let dialect = Dialect::of(context);
+        let integers = number.to_integer().zip(operand.to_integer());
+        if let Some((number, operand)) = integers.filter(|_| !is_unsigned || dialect != Dialect::Frozen) {
+            if is_unsigned && dialect == Dialect::Replayed {
+                return Err("ERR Redis may have rounded an integer from 2^63, so this write cannot be replayed".into());
+            }
+            if is_unsigned {
+                context.differs_on_redis.set(Some("Redis may round an integer from 2^63"));
+            }
+            let result = (self.on_integers)(number, operand);
+            let signed = result.and_then(|result| i64::try_from(result).ok()).map(Number::Integer);
+            let unsigned = result.and_then(|result| u64::try_from(result).ok()).map(Number::of_unsigned);
+            // As in Redis, a signed integer overflows at 2^63.
+            return signed.or(unsigned.filter(|_| is_unsigned)).ok_or_else(|| "ERR numeric overflow".into());
         }
         let result = (self.on_floats)(number.to_float(), operand.to_float());
         if result.is_finite() { Ok(Number::Float(result)) } else { Err("ERR result is not a number".into()) }

@@ -5,7 +5,7 @@ use module_api::{Args, Error, Outcome};
 
 use crate::document::Document;
 use crate::limits::Budget;
-use crate::path::{self, Path};
+use crate::path::{self, Dialect, Path};
 use crate::value::Value;
 
 pub(super) const NO_KEY: &str = "ERR could not perform this operation on a key that doesn't exist";
@@ -42,7 +42,7 @@ impl<'a> Target<'a> {
         answer: impl FnOnce(Option<&[Value<'_>]>, &mut Budget) -> Outcome,
     ) -> Outcome {
         let Some(root) = root(keyspace, context, self.key)? else { return answer(None, &mut Budget::for_document(0)) };
-        let (selectors, mut budget) = (self.path.parse()?, Budget::for_read(root.size(), context));
+        let (selectors, mut budget) = (self.path.parse(Dialect::of(context))?, Budget::for_read(root.size(), context));
         let mut values = path::values(&selectors, root, &mut budget)?;
         if self.path.is_legacy() {
             values.truncate(1);

@@ -9,7 +9,7 @@ use resp::Reply;
 use super::target::{NO_KEY, OTHER_TYPE, Target, no_path_or};
 use crate::document::Document;
 use crate::limits::{Budget, DOCUMENT_BYTES_MAX, TOO_LARGE};
-use crate::path::{self, Path};
+use crate::path::{self, Dialect, Path};
 use crate::value::{Node, Step, Value};
 
 /// A clone of the root of the document at a key, for a write at `path`.
@@ -94,7 +94,8 @@ impl Update<'_> {
         mut change: impl FnMut(&mut Node, Site<'_>) -> Outcome<Option<T>>,
     ) -> Outcome<Updated<T>> {
         let old = load(keyspace, context, self.target.key, self.target.path)?.ok_or(NO_KEY)?;
-        let (selectors, mut budget) = (self.target.path.parse()?, Budget::for_document(old.value().size()));
+        let (selectors, mut budget) =
+            (self.target.path.parse(Dialect::of(context))?, Budget::for_document(old.value().size()));
         let matches = path::locations(&selectors, old.value(), &mut budget)?;
         let mut order: Vec<usize> = (0..matches.len()).filter(|at| (self.accepts)(matches[*at].value)).collect();
         if self.shifts {

@@ -1,6 +1,4 @@
-//! The commands that set and remove values of any type: JSON.SET, JSON.MSET, JSON.MERGE, JSON.DEL and JSON.CLEAR.
-
-use std::collections::BTreeMap;
+//! The commands that set and remove values of any type: JSON.SET, JSON.MERGE, JSON.DEL and JSON.CLEAR.
 
 use keyspace::{Context, Keyspace};
 use module_api::{Args, Outcome};
@@ -10,16 +8,16 @@ use super::target::Target;
 use super::update::{Update, edit, load, notify, safe_order, store};
 use crate::limits::{Budget, check_depth};
 use crate::parse::parse;
-use crate::path::{self, Match, Path, Selector};
+use crate::path::{self, Dialect, Match, Path, Selector};
 use crate::precision::Precision;
 use crate::value::{Kind, Node, Number, Step, Value};
 
-const NOT_AT_ROOT: &str = "ERR new objects must be created at the root";
+pub(super) const NOT_AT_ROOT: &str = "ERR new objects must be created at the root";
 const SYNTAX: &str = "ERR syntax error";
 
 /// The options NX and XX.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Condition {
+pub(super) enum Condition {
     Always,
     IfMissing,
     IfPresent,
@@ -58,7 +56,7 @@ pub(super) fn set(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Contex
         (None, _) => return Err(NOT_AT_ROOT.into()),
         (Some(old), _) => {
             let mut root = old.clone();
-            set_at(&old, &mut root, path, &value, condition)?.then_some(root)
+            set_at(&old, &mut root, &path.parse(Dialect::of(context))?, &value, condition)?.is_any.then_some(root)
         }
     };
     finish(keyspace, context, key, new, "json.set", reply);
@@ -80,22 +78,34 @@ fn finish(
     reply.ok();
 }
 
-/// Sets the values in `root` that `path` selects in `old`, or else adds a member. Returns whether anything was set.
-fn set_at(old: &Node, root: &mut Node, path: Path<'_>, value: &Node, condition: Condition) -> Outcome<bool> {
-    let (selectors, mut budget) = (path.parse()?, Budget::for_document(old.value().size()));
-    let matches = path::locations(&selectors, old.value(), &mut budget)?;
-    match condition {
-        Condition::IfPresent if matches.is_empty() => return Ok(false),
-        Condition::IfMissing => return add_member(old, root, &selectors, value),
-        _ if matches.is_empty() => return add_member(old, root, &selectors, value),
-        _ => (),
+/// Whether a value was stored at any of its places, and at all of them.
+pub(super) struct Stored {
+    pub(super) is_any: bool,
+    pub(super) is_all: bool,
+}
+
+/// Sets the values in `root` that the selectors find in `old`, or else adds a member.
+pub(super) fn set_at(
+    old: &Node,
+    root: &mut Node,
+    selectors: &[Selector],
+    value: &Node,
+    condition: Condition,
+) -> Outcome<Stored> {
+    let matches = path::locations(selectors, old.value(), &mut Budget::for_document(old.value().size()))?;
+    if matches.is_empty() || condition == Condition::IfMissing {
+        let is_added = condition != Condition::IfPresent && add_member(old, root, selectors, value)?;
+        return Ok(Stored { is_any: is_added, is_all: is_added });
     }
-    let (depth, mut is_set) = (value.value().depth(), false);
+    let depth = value.value().depth();
+    let mut stored = Stored { is_any: false, is_all: true };
     for location in outermost(matches) {
         check_depth(location.len(), depth)?;
-        is_set |= edit(root, &location, |node| Ok(std::mem::replace(node, value.clone())))?.is_some();
+        let is_set = edit(root, &location, |node| Ok(std::mem::replace(node, value.clone())))?.is_some();
+        stored.is_any |= is_set;
+        stored.is_all &= is_set;
     }
-    Ok(is_set)
+    Ok(stored)
 }
 
 /// Adds the member that the last selector names, if its object exists in `old` and lacks it in `root`.
@@ -130,40 +140,6 @@ fn outermost(matches: Vec<Match<'_>>) -> Vec<Vec<Step<'_>>> {
     locations
 }
 
-/// As in Redis, all paths select in the documents as they were before the command.
-pub(super) fn set_several(
-    keyspace: &mut Keyspace,
-    args: &mut Args<'_>,
-    context: &Context,
-    reply: &mut Reply,
-) -> Outcome {
-    let (mut roots, mut changed_keys) = (BTreeMap::new(), Vec::new());
-    while !args.is_empty() {
-        let (key, path) = (args.bytes()?, Path(args.text()?));
-        let old = load(keyspace, context, key, path)?;
-        let (is_set, root) = match old {
-            _ if path.is_root() => (true, parse(args.text()?, None)?),
-            None => return Err(NOT_AT_ROOT.into()),
-            Some(old) => {
-                let mut root = roots.get(key).unwrap_or(&old).clone();
-                (set_at(&old, &mut root, path, &parse(args.text()?, None)?, Condition::Always)?, root)
-            }
-        };
-        if is_set {
-            roots.insert(key, root);
-            changed_keys.push(key);
-        }
-    }
-    for key in changed_keys {
-        if let Some(root) = roots.remove(key) {
-            store(keyspace, context, key, root);
-        }
-        notify(keyspace, context, key, "json.mset");
-    }
-    reply.ok();
-    Ok(())
-}
-
 pub(super) fn merge(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let (Target { key, path }, text) = (Target::parse(args)?, args.text()?);
     while !args.is_empty() {
@@ -176,19 +152,19 @@ pub(super) fn merge(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Cont
     let new = match old {
         None if path.is_root() => Some(patch),
         None => return Err(NOT_AT_ROOT.into()),
-        Some(old) => merge_at(&old, path, &patch)?,
+        Some(old) => merge_at(&old, &path.parse(Dialect::of(context))?, &patch)?,
     };
     finish(keyspace, context, key, new, "json.merge", reply);
     Ok(())
 }
 
 /// The document with the patch applied to each match, or added as a member. `None` if neither is possible.
-fn merge_at(old: &Node, path: Path<'_>, patch: &Node) -> Outcome<Option<Node>> {
-    let (selectors, mut root) = (path.parse()?, old.clone());
+fn merge_at(old: &Node, selectors: &[Selector], patch: &Node) -> Outcome<Option<Node>> {
+    let mut root = old.clone();
     let mut budget = Budget::for_document(old.value().size() + patch.value().size());
-    let matches = path::locations(&selectors, old.value(), &mut budget)?;
+    let matches = path::locations(selectors, old.value(), &mut budget)?;
     if matches.is_empty() {
-        return Ok(add_member(old, &mut root, &selectors, patch)?.then_some(root));
+        return Ok(add_member(old, &mut root, selectors, patch)?.then_some(root));
     }
     let depth = patch.value().depth();
     for Match { location, .. } in &matches {
@@ -245,7 +221,7 @@ fn delete_at(old: &Node, path: Path<'_>, context: &Context) -> Outcome<(usize, N
     fn parent<'l, 'a>(location: &'l [Step<'a>]) -> &'l [Step<'a>] {
         &location[..location.len() - 1]
     }
-    let (selectors, mut root) = (path.parse()?, old.clone());
+    let (selectors, mut root) = (path.parse(Dialect::of(context))?, old.clone());
     let matches = path::locations(&selectors, old.value(), &mut Budget::for_document(old.value().size()))?;
     if context.is_replayed && repeats_an_element(&matches) {
         return Err(

@@ -6,17 +6,19 @@
 //! bracket    integer,+ | integer? ":" integer? (":" step?)? | string,+ | "*" | "?" any
 //! any        all ("||" all)*
 //! all        test ("&&" test)*
-//! test       "(" any ")" | term (operator term)?
-//! term       ("@" | "$") (name | "*")? segment* | decimal | string | "true" | "false" | "null"
+//! test       "(" any ")" | term (operator term)? | (term | array) relation (term | array)
+//! array      "[" (literal | array),* "]"
+//! term       ("@" | "$") (name | "*")? segment* | literal
+//! literal    decimal | string | "true" | "false" | "null"
 //! name       ASCII letters, digits and -_`~+#%$^/:
 //! string     in single or double quotes; a backslash escapes only that quote and itself
 //! ```
 
 use module_api::{Error, Outcome};
 
-use super::syntax::{Condition, Operator, Selector, Term};
+use super::syntax::{Condition, Dialect, Operator, Relation, Selector, Term};
 use crate::limits::{FILTER_DEPTH_MAX, PATH_BYTES_MAX};
-use crate::value::{Node, Number, Value};
+use crate::value::{Kind, Node, Number, Value};
 
 /// An operator comes before those that are its prefix.
 const OPERATORS: [(&str, Operator); 7] = [
@@ -29,11 +31,19 @@ const OPERATORS: [(&str, Operator); 7] = [
     ("=~", Operator::Matches),
 ];
 
-pub(super) fn parse(text: &str) -> Outcome<Vec<Selector>> {
+const RELATIONS: [(&str, Relation); 5] = [
+    ("in", Relation::In),
+    ("nin", Relation::NotIn),
+    ("subsetof", Relation::SubsetOf),
+    ("anyof", Relation::AnyOf),
+    ("noneof", Relation::NoneOf),
+];
+
+pub(super) fn parse(text: &str, dialect: Dialect) -> Outcome<Vec<Selector>> {
     if text.len() > PATH_BYTES_MAX {
         return Err("ERR the path is longer than 1 MiB".into());
     }
-    let mut parser = Parser { text, rest: text, depth: 0 };
+    let mut parser = Parser { text, rest: text, depth: 0, dialect };
     parser.expect("$")?;
     let selectors = parser.segments(Vec::new())?;
     if parser.rest.is_empty() { Ok(selectors) } else { Err(parser.error("'.', '[' or the end of the path")) }
@@ -44,6 +54,7 @@ struct Parser<'a> {
     rest: &'a str,
     /// How many filters and parentheses are open.
     depth: usize,
+    dialect: Dialect,
 }
 
 impl<'a> Parser<'a> {
@@ -123,7 +134,7 @@ impl<'a> Parser<'a> {
         while self.token(",") {
             indexes.push(self.index().ok_or_else(|| self.error("an index"))?);
         }
-        Ok(Selector::Indexes(indexes))
+        Ok(Selector::Indexes { indexes, clamps: self.dialect != Dialect::Current })
     }
 
     /// The length of the integer that comes next, without leading zeros; 0 if there is none.
@@ -146,7 +157,8 @@ impl<'a> Parser<'a> {
         let digits = self.rest[whole..].strip_prefix('.').unwrap_or_default().bytes().take_while(u8::is_ascii_digit);
         let text = self.take(whole + Some(digits.count()).filter(|count| *count > 0).map_or(0, |count| 1 + count));
         let float = || text.parse::<f64>().map(|number| Number::Float(number.clamp(f64::MIN, f64::MAX)));
-        text.parse().map(Number::Integer).or_else(|_| float()).ok()
+        let unsigned = text.parse().ok().filter(|_| self.dialect == Dialect::Current).map(Number::of_unsigned);
+        unsigned.or_else(|| text.parse().map(Number::Integer).or_else(|_| float()).ok())
     }
 
     fn string(&mut self) -> Outcome<Option<String>> {
@@ -190,25 +202,67 @@ impl<'a> Parser<'a> {
             let inner = self.any()?;
             return self.expect(")").map(|()| inner);
         }
-        let left = self.term()?;
+        let left = self.term_or_array()?;
+        if let Some((word, relation)) = self.next_relation() {
+            self.expect(word)?;
+            return Ok(Condition::Relate(left, relation, self.term_or_array()?));
+        }
+        if matches!(&left, Term::Literal(node) if node.value().items().is_some()) {
+            return Err(self.error("in, nin, subsetof, anyof or noneof after an array"));
+        }
         Ok(match OPERATORS.into_iter().find(|(token, _)| self.token(token)) {
             Some((_, operator)) => Condition::Compare(left, operator, self.term()?),
             None => Condition::Exists(left),
         })
     }
 
+    /// The relation that comes next, if a list follows it. Otherwise its word may be the name of a member.
+    fn next_relation(&self) -> Option<(&'static str, Relation)> {
+        let rest = self.rest.trim_start_matches(' ');
+        let is_next = |word| rest.strip_prefix(word).is_some_and(|list| list.trim_start().starts_with(['[', '@', '$']));
+        RELATIONS.into_iter().find(|(word, _)| self.dialect != Dialect::Frozen && is_next(*word))
+    }
+
+    fn term_or_array(&mut self) -> Outcome<Term> {
+        if self.dialect != Dialect::Frozen && self.token("[") { self.array().map(Term::Literal) } else { self.term() }
+    }
+
+    /// Takes an array literal after its `[`.
+    fn array(&mut self) -> Outcome<Node> {
+        if self.depth == FILTER_DEPTH_MAX {
+            return Err(self.error("at most 32 levels of filters and arrays"));
+        }
+        self.depth += 1;
+        let mut elements = Vec::new();
+        while !self.token("]") {
+            if !elements.is_empty() {
+                self.expect(",")?;
+            }
+            elements.push(if self.token("[") { self.array()? } else { self.literal("a literal")? });
+        }
+        self.depth -= 1;
+        let mut array = Node::empty(Kind::Array);
+        array.edit_items(|array| elements.iter().enumerate().for_each(|(index, element)| array.insert(index, element)));
+        Ok(array)
+    }
+
     fn term(&mut self) -> Outcome<Term> {
         let is_relative = self.token("@");
         if is_relative || self.token("$") {
-            let first = self.name().into_iter().collect();
+            let is_alone = self.rest.starts_with(' ') && self.next_relation().is_some();
+            let first = if is_alone { Vec::new() } else { self.name().into_iter().collect() };
             return self.segments(first).map(if is_relative { Term::Relative } else { Term::Absolute });
         }
+        self.literal("a path or a literal").map(Term::Literal)
+    }
+
+    fn literal(&mut self, expected: &str) -> Outcome<Node> {
         if let Some(string) = self.string()? {
-            return Ok(Term::Literal(Node::of(Value::String(string.as_bytes()))));
+            return Ok(Node::of(Value::String(string.as_bytes())));
         }
         let words = [("true", Value::Bool(true)), ("false", Value::Bool(false)), ("null", Value::Null)];
         let word = words.into_iter().find(|(word, _)| self.token(word)).map(|(_, value)| value);
         let literal = word.or_else(|| self.decimal().map(Value::Number));
-        literal.map(|value| Term::Literal(Node::of(value))).ok_or_else(|| self.error("a path or a literal"))
+        literal.map(Node::of).ok_or_else(|| self.error(expected))
     }
 }

@@ -3,7 +3,7 @@
 use module_api::Outcome;
 
 use super::filter::Comparer;
-use super::syntax::{Condition, Operator, Selector, Term};
+use super::syntax::{Condition, Operator, Relation, Selector, Term};
 use crate::limits::{Budget, MATCHES_MAX, RECURSION_MAX, RESULT_TOO_LARGE, TOO_DEEP};
 use crate::value::{Items, Kind, Step, Value};
 
@@ -89,9 +89,11 @@ impl<'a, 'b> Query<'a, 'b> {
                 let Some((_, member)) = items.find(key.as_bytes()) else { return Ok(()) };
                 self.descend(Step::Key(key.as_bytes()), |query| query.walk(rest, member, found))
             }),
-            (Selector::Indexes(indexes), Value::Array(items)) => {
+            (Selector::Indexes { indexes, clamps }, Value::Array(items)) => {
                 let length = items.len();
-                self.elements(items, &mut indexes.iter().map(|index| clamped(*index, length)), rest, found)
+                let is_outside = |index: i64| !clamps && index.unsigned_abs() > length as u64;
+                let position = |&index: &i64| if is_outside(index) { length } else { clamped(index, length) };
+                self.elements(items, &mut indexes.iter().map(position), rest, found)
             }
             (&Selector::Slice { start, end, step }, Value::Array(items)) => {
                 let length = items.len();
@@ -169,7 +171,57 @@ impl<'a, 'b> Query<'a, 'b> {
                 }
                 Ok(is_negated)
             }
+            Condition::Relate(left, relation, right) => {
+                let is_negated = matches!(relation, Relation::NotIn | Relation::NoneOf);
+                let list = self.list(right, current)?;
+                for value in self.term(left, current)? {
+                    if self.relates(value, *relation, &list)? {
+                        return Ok(!is_negated);
+                    }
+                }
+                Ok(is_negated)
+            }
         }
+    }
+
+    /// The elements of a term's array, or the values of a path that can have several.
+    fn list(&mut self, term: &'a Term, current: Value<'a>) -> Outcome<Vec<Value<'a>>> {
+        let values = self.term(term, current)?;
+        match (term, &values[..]) {
+            (_, [Value::Array(items)]) => {
+                self.budget.spend(items.len())?;
+                Ok(items.iter().map(|(_, element)| element).collect())
+            }
+            (Term::Relative(path) | Term::Absolute(path), _) if !path.iter().all(Selector::is_single) => Ok(values),
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    /// Takes `nin` for `in`, and `noneof` for `anyof`.
+    fn relates(&mut self, value: Value<'a>, relation: Relation, list: &[Value<'a>]) -> Outcome<bool> {
+        let needs_all = relation == Relation::SubsetOf;
+        match (relation, value) {
+            (Relation::In | Relation::NotIn, _) => self.is_listed(value, list),
+            (_, Value::Array(items)) => {
+                for (_, element) in items.iter() {
+                    if self.is_listed(element, list)? != needs_all {
+                        return Ok(!needs_all);
+                    }
+                }
+                Ok(needs_all)
+            }
+            _ => Ok(false),
+        }
+    }
+
+    fn is_listed(&mut self, value: Value<'a>, list: &[Value<'a>]) -> Outcome<bool> {
+        self.budget.spend(1)?;
+        for listed in list {
+            if self.comparer.holds(value, Operator::Equal, *listed, self.budget)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn term(&mut self, term: &'a Term, current: Value<'a>) -> Outcome<Vec<Value<'a>>> {
@@ -181,7 +233,7 @@ impl<'a, 'b> Query<'a, 'b> {
     }
 }
 
-/// An index from 0 to `length`. A negative index counts from the end; as in Redis, one before the start means the start.
+/// An index from 0 to `length`. A negative index counts from the end; one before the start means the start.
 pub(crate) fn clamped(index: i64, length: usize) -> usize {
     let distance = usize::try_from(index.unsigned_abs()).unwrap_or(usize::MAX);
     if index < 0 { length.saturating_sub(distance) } else { length.min(distance) }

@@ -179,7 +179,7 @@ fn row_bytes(row: &Row) -> usize {
 fn value_bytes(value: &Value) -> usize {
     size_of::<Value>()
         + match value {
-            Value::Null | Value::Number(_) => 0,
+            Value::Null | Value::Number(_) | Value::BigInteger(_) => 0,
             Value::Text(text) => text.len(),
             Value::List(values) => values.iter().map(value_bytes).sum(),
         }

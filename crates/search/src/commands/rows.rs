@@ -3,7 +3,7 @@
 //! [`ShardRows`] reads them from an index. A pipeline that must first choose among the rows of all shards, as after
 //! KNN, runs on the asked node instead: the shards send the columns that it uses, which become [`MergedRows`].
 
-use aggregation::{Column, Documents, Value};
+use aggregation::{Column, Documents, EXACT_INTEGER_MAX, Value};
 use keyspace::Context;
 use module_api::Outcome;
 
@@ -74,7 +74,8 @@ impl<'a> Loader<'a> {
             Property::Distance(vectors) => self.searcher.distance(hit.id, vectors).map(Value::Number),
             Property::SortValue(at, _)
                 if let ValueIndex::Numeric(numbers) = &index.fields[*at].values
-                    && let Some(number) = numbers.value(hit.id) =>
+                    && let Some(number) = numbers.value(hit.id)
+                    && number.abs() < EXACT_INTEGER_MAX as f64 =>
             {
                 Some(Value::Number(number))
             }

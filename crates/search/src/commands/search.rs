@@ -159,6 +159,7 @@ impl<'a> Content<'a> {
             Records::check_size(bytes)?;
             self.loader.searcher.budget.check_memory(bytes)
         };
+        let mut added = Vec::new();
         for (name, path, property) in &self.named {
             let location = match property {
                 Property::Field(field) => Some(&field.location),
@@ -170,11 +171,14 @@ impl<'a> Content<'a> {
                 Some(location) => source.load(location),
                 None => self.loader.value(hit, property),
             };
-            value?.into_iter().try_for_each(|value| add(name.as_bytes(), path.as_bytes(), value))?;
+            if let Some(value) = value? {
+                add(name.as_bytes(), path.as_bytes(), value)?;
+                added.push(name.as_bytes());
+            }
         }
         if self.has_all_fields {
-            let is_named = |field: &[u8]| self.named.iter().any(|(name, ..)| name.as_bytes() == field);
-            let mut others = source.all_fields(self.wraps_json).into_iter().filter(|(name, _)| !is_named(name));
+            let all = source.all_fields(self.wraps_json);
+            let mut others = all.into_iter().filter(|(name, _)| !added.contains(&&name[..]));
             others.try_for_each(|(name, value)| add(&name, &name, value))?;
         }
         Ok(fields)
@@ -260,6 +264,7 @@ fn write_result(request: &Request<'_>, result: &Sent, label: fn(&mut Reply, &str
         label(reply, "sortkey");
         match &result.place.sort_value {
             Some(Value::Number(number)) => reply.bulk(format!("#{}", format_digits(*number))),
+            Some(Value::BigInteger(integer)) => reply.bulk(format!("#{integer}")),
             Some(Value::Text(text)) => reply.bulk([b"$", &text[..]].concat()),
             _ => reply.null(),
         }

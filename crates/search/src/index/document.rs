@@ -58,7 +58,7 @@ impl<'a> Content<'a> {
         };
         let score = match load("SCORE_FIELD", &definition.score_field)? {
             Some(Value::Text(text)) => parse_double(&text),
-            Some(Value::Number(score)) => Some(score),
+            Some(score @ (Value::Number(_) | Value::BigInteger(_))) => score.to_number(),
             _ => None,
         };
         Ok(Self {

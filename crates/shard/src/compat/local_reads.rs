@@ -13,5 +13,5 @@ pub(crate) const LOCAL_READ_IN_MODULE: &str = "ERR a module that writes cannot c
     their replies differ between replicas";
 
 pub(crate) fn is_local_read(spec: &Spec, semantics: Semantics) -> bool {
-    semantics == Semantics::V2 && LOCAL_READS.contains(&spec.name) || spec.reads_index()
+    semantics >= Semantics::V2 && LOCAL_READS.contains(&spec.name) || spec.reads_index()
 }

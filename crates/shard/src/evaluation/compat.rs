@@ -50,7 +50,7 @@ impl DryRun {
     }
 
     pub(super) fn begin_script(&mut self) {
-        if self.header.semantics() == Semantics::V2 {
+        if self.header.semantics() >= Semantics::V2 {
             self.inputs.advance_time(self.header.now_ms);
         }
     }

@@ -53,7 +53,7 @@ impl<'a> Overlay<'a> {
             data,
             now_ms,
             events,
-            semantics: Semantics::V2,
+            semantics: Semantics::V3,
             removes_expired: false,
             copies: None,
             log: EffectLog::default(),

@@ -252,7 +252,7 @@ impl ScriptHost<'_, '_> {
             dialect: match self.evaluation.semantics {
                 _ if !is_dry_run => Dialect::V3,
                 Semantics::V1 => Dialect::V1,
-                Semantics::V2 => Dialect::V2,
+                Semantics::V2 | Semantics::V3 => Dialect::V2,
             },
             seed: self.seed,
             steps_max: if is_dry_run { scripts::LOGGED_STEPS_MAX } else { u64::MAX },
@@ -330,7 +330,7 @@ impl ScriptHost<'_, '_> {
             if let Some(DryRun { inputs, .. }) = dry_run {
                 let (time_us, counts) = match semantics {
                     Semantics::V1 => (header.now_ms.saturating_mul(1000), None),
-                    Semantics::V2 => (inputs.time_us, Some(&*inputs.subscribers as _)),
+                    Semantics::V2 | Semantics::V3 => (inputs.time_us, Some(&*inputs.subscribers as _)),
                 };
                 self.rules.run_node_command(spec, command, time_us, counts, reply);
             } else if let Handler::Node(NodeCommand::Info) = spec.handler {

@@ -101,7 +101,10 @@ impl Batches {
     /// Stages a step, and ensures that the time of its entry is not before `after_ms`.
     pub fn stage_step(&self, step: &LogStep, after_ms: u64, staged: &mut Staged) {
         let of_part = match step {
-            LogStep::Prepare { part, .. } | LogStep::Commit { part, .. } => part.time_ms,
+            LogStep::Prepare { part, .. } | LogStep::Commit { part, .. } => {
+                staged.wants_v2 |= part.semantics == keyspace::Semantics::V3;
+                part.time_ms
+            }
             LogStep::Finish { .. } | LogStep::Forget(_) | LogStep::CacheScript(_) => 0,
         };
         self.raise_clock(after_ms.max(of_part));

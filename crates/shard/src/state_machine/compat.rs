@@ -79,7 +79,7 @@ impl Turn<'_> {
             .under(context.semantics);
         let rules =
             rules.of_caller(scripts::Caller { user: self.caller.clone(), client: self.client }, &self.shard.stats.node);
-        if context.semantics == Semantics::V2 {
+        if context.semantics >= Semantics::V2 {
             self.data.scripts.inputs.advance_time(context.wall_ms);
         }
         if matches!(self.conflicts.script_undo, ScriptUndo::Shared { has_fresh_vms: true }) {
@@ -109,7 +109,7 @@ impl Turn<'_> {
         if let Handler::Script(ScriptCommand::Run(run)) = spec.handler
             && let Ok(call) = ScriptCall::parse(spec, words)
             && self.find_script(run, head, call).is_ok()
-            && context.semantics == Semantics::V2
+            && context.semantics >= Semantics::V2
         {
             self.data.scripts.inputs.advance_time(context.wall_ms);
         }
@@ -270,7 +270,7 @@ impl ApplyHost<'_, '_> {
             now_ms: self.context.now_ms,
             dialect: match self.context.semantics {
                 Semantics::V1 => Dialect::V1,
-                Semantics::V2 => Dialect::V2,
+                Semantics::V2 | Semantics::V3 => Dialect::V2,
             },
             seed: self.context.seed,
             steps_max: scripts::LOGGED_STEPS_MAX,
@@ -321,7 +321,7 @@ impl ApplyHost<'_, '_> {
             let inputs = &turn.data.scripts.inputs;
             let (time_us, subscribers) = match self.context.semantics {
                 Semantics::V1 => (self.context.now_ms.saturating_mul(1000), None),
-                Semantics::V2 => (inputs.time_us, Some(&*inputs.subscribers as _)),
+                Semantics::V2 | Semantics::V3 => (inputs.time_us, Some(&*inputs.subscribers as _)),
             };
             self.rules.run_node_command(spec, command, time_us, subscribers, reply);
         });

@@ -91,7 +91,7 @@ fn run_writes(turn: &mut Turn<'_>, part: &Part) -> Applied {
     turn.data.set_settings(Settings { hash_key: settings.hash_key, ..part.settings });
     for (seed, write) in &part.writes {
         let (spec, arguments) = write.parse(&mut ranges).ok_or(UNKNOWN)?;
-        let (context, mark) = (write.context(part.time_ms, *seed), turn.reporting.mark());
+        let (context, mark) = (part.context(write, *seed), turn.reporting.mark());
         run_and_sample(turn, spec, arguments, &context, &mut reply);
         turn.handle_effects();
         turn.record_uses(spec, arguments, &context);

@@ -308,7 +308,7 @@ impl EntryPosition {
         let now_ms = if self.is_import { 0 } else { keyspace.clock_ms() };
         let mut context = Context::of_read(usize::from(database), now_ms, keyspace.clock_ms(), seed);
         context.semantics = self.header.semantics();
-        context.is_replayed = self.is_import && context.semantics == Semantics::V2;
+        context.is_replayed = self.is_import && context.semantics >= Semantics::V2;
         context.swaps_expired_keys = self.is_import && self.header.version >= crate::entry::CORRECTIONS_FORMAT;
         context
     }

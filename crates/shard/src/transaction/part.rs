@@ -3,12 +3,13 @@
 //! ```text
 //! part        time u64 | read set | settings, 11 x u64 | list of (seed u64, operation)
 //! read set    u8 0, list of (database u8, present u8, revision u64, key)  or  u8 1, revision of the keyspace u64
+//!             Entry format 7 adds 2 to its first byte if the writes run with `Semantics::V3`
 //! operation   database u8 | u8 1 for RESP3 | u8 1 in a script | u8 1 for a trial | optional event u8 | RESP array
 //! ```
 
 use bytes::Bytes;
 use commands::{Flags, Handler, Spec};
-use keyspace::{Context, EventClass, PackedLimits, Settings};
+use keyspace::{Context, EventClass, PackedLimits, Semantics, Settings};
 use resp::{ArgumentRanges, Arguments, Protocol};
 use slot::Slot;
 
@@ -74,12 +75,6 @@ impl Operation {
         let spec = commands::resolve(arguments).ok()?;
         matches!(spec.handler, Handler::Read(_) | Handler::Write(_)).then_some((spec, arguments))
     }
-
-    pub(crate) fn context(&self, time_ms: u64, seed: u64) -> Context {
-        let mut context = Context::of_entry(usize::from(self.database), time_ms, seed);
-        context.is_in_script = self.is_in_script;
-        context
-    }
 }
 
 /// The state of the keys that a transaction has read or written, when it first used them.
@@ -98,11 +93,21 @@ pub struct Part {
     pub(crate) reads: ReadSet,
     /// The settings under which the commands run. The hash key is not encoded.
     pub(crate) settings: Settings,
+    /// V2 or V3. A prepared part keeps it, whatever the format of the entry with its FINISH is.
+    pub(crate) semantics: Semantics,
     /// The commands that have changed a key, each with its seed.
     pub(crate) writes: Vec<(u64, Operation)>,
 }
 
 impl Part {
+    /// The context in which a command of the part runs.
+    pub(crate) fn context(&self, operation: &Operation, seed: u64) -> Context {
+        let mut context = Context::of_entry(usize::from(operation.database), self.time_ms, seed);
+        context.is_in_script = operation.is_in_script;
+        context.semantics = self.semantics;
+        context
+    }
+
     /// The keys that the part locks.
     pub fn keys(&self) -> KeySet {
         match &self.reads {
@@ -148,7 +153,7 @@ impl Field for Operation {
 impl Field for Part {
     fn put(&self, out: &mut Vec<u8>) {
         self.time_ms.put(out);
-        matches!(self.reads, ReadSet::All(_)).put(out);
+        (u8::from(matches!(self.reads, ReadSet::All(_))) + 2 * u8::from(self.semantics == Semantics::V3)).put(out);
         match &self.reads {
             ReadSet::Keys(keys) => keys.put(out),
             ReadSet::All(revision) => revision.put(out),
@@ -158,9 +163,11 @@ impl Field for Part {
     }
 
     fn take_from(rest: &mut Bytes) -> Option<Self> {
-        let (time_ms, is_all) = take_field(rest)?;
+        let (time_ms, kind @ 0..=3_u8) = take_field(rest)? else { return None };
+        let is_all = kind & 1 != 0;
+        let semantics = if kind & 2 == 0 { Semantics::V2 } else { Semantics::V3 };
         let reads = if is_all { ReadSet::All(take_field(rest)?) } else { ReadSet::Keys(take_field(rest)?) };
-        Some(Self { time_ms, reads, settings: take_settings(rest)?, writes: take_field(rest)? })
+        Some(Self { time_ms, reads, settings: take_settings(rest)?, semantics, writes: take_field(rest)? })
     }
 }
 

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use keyspace::{Context, Keyspace};
+use keyspace::{Context, Keyspace, Semantics};
 use module_api::{Args, Outcome, Query, QueryHost, Record, Records};
 use resp::{Protocol, Reply};
 
@@ -214,8 +214,8 @@ fn collect_ranges<const REVERSE: bool>(
     records: &mut Records<'_>,
 ) -> Outcome {
     let (selection, mut query) = parse_ranges(args, REVERSE)?;
-    // Redis aggregates the series of a group in ascending order. That matters to `first`, `last` and `twa`.
-    if REVERSE && selection.group.is_some() && query.aggregation.is_some() {
+    // In the entries of earlier releases, the direction matters to `first`, `last` and `twa`.
+    if REVERSE && selection.group.is_some() && query.aggregation.is_some() && context.semantics < Semantics::V3 {
         (query.is_reverse, query.count) = (false, usize::MAX);
     }
     selection.collect((keyspace, context), records, |key, series| {

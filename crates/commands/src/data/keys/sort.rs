@@ -223,7 +223,7 @@ fn sorted<'a>(
     let is_set = value_type == ValueType::Set;
     // A set has no defined order. So sort it even with `BY nosort` if the result is stored or goes to a script, because
     // both must be deterministic.
-    let is_for_script = context.is_in_script && context.semantics == Semantics::V2;
+    let is_for_script = context.is_in_script && context.semantics >= Semantics::V2;
     let is_forced = options.keeps_order && is_set && (options.store.is_some() || is_for_script);
     if options.keeps_order && !is_forced {
         let is_reversed = options.is_descending && !is_set;

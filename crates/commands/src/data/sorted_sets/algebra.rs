@@ -102,7 +102,7 @@ impl Options {
                     () if args.keyword("SUM") => Aggregate::Sum,
                     () if args.keyword("MIN") => Aggregate::Min,
                     () if args.keyword("MAX") => Aggregate::Max,
-                    () if semantics == Semantics::V2 && args.keyword("COUNT") => Aggregate::Count,
+                    () if semantics >= Semantics::V2 && args.keyword("COUNT") => Aggregate::Count,
                     () => return Err(CommandError::Syntax),
                 };
             } else if purpose == Purpose::Reply && args.keyword("WITHSCORES") {

@@ -69,7 +69,7 @@ fn delete_or_keep(
 ) -> i64 {
     let is_needed = |stream: &StreamValue| match semantics {
         Semantics::V1 => stream.contains(id) && (stream.group_count() == 0 || stream.is_referenced(id)),
-        Semantics::V2 => stream.is_referenced(id),
+        Semantics::V2 | Semantics::V3 => stream.is_referenced(id),
     };
     match references {
         References::Keep => {}
@@ -108,13 +108,13 @@ pub(super) fn xackdel(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, 
             let is_pending = stream.group(name).is_some_and(|group| group.pending(id).is_some());
             if is_pending {
                 stream.change_group(name, |group| group.acknowledge(id));
-            } else if context.semantics == Semantics::V2 {
+            } else if context.semantics >= Semantics::V2 {
                 return ABSENT;
             }
             match delete_or_keep(stream, id, references, context.semantics) {
                 _ if !is_pending => ABSENT,
                 // The entry was deleted earlier and is acknowledged now, so report it as deleted.
-                ABSENT if context.semantics == Semantics::V2 => DELETED,
+                ABSENT if context.semantics >= Semantics::V2 => DELETED,
                 became => became,
             }
         }));

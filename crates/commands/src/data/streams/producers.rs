@@ -36,7 +36,7 @@ impl<'a> Producer<'a> {
         let (id, v1_id) = match (self.given, semantics) {
             (Some(given), _) => (IdempotentId::given(given), None),
             (None, Semantics::V1) => (IdempotentId::of_content_v1(pairs), None),
-            (None, Semantics::V2) => {
+            (None, Semantics::V2 | Semantics::V3) => {
                 (IdempotentId::of_content(pairs.clone()), Some(IdempotentId::of_content_v1(pairs)))
             }
         };
