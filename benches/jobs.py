@@ -11,10 +11,9 @@ import uuid
 from collections.abc import Callable, Iterator
 from functools import partial
 
-import bullmq
+import bullmq  # type: ignore[import-untyped]
 from proxy import print_row, proxy_of
-from servers import TIMEOUT_S, Server, cluster_tool, free_port, rate, started, wait_for
-from setups import SYNCED
+from servers import SYNCED, TIMEOUT_S, Server, cluster_tool, free_port, rate, started, wait_for
 
 JOB_COUNT = 1000
 CONCURRENCY = 16
