@@ -81,7 +81,7 @@ impl Arithmetic {
             let signed = result.and_then(|result| i64::try_from(result).ok()).map(Number::Integer);
             let unsigned = result.and_then(|result| u64::try_from(result).ok()).map(Number::of_unsigned);
             // As in Redis, a signed integer overflows at 2^63.
-            return signed.or(unsigned.filter(|_| is_unsigned)).ok_or_else(|| "ERR numeric overflow".into());
+            return signed.or_else(|| unsigned.filter(|_| is_unsigned)).ok_or_else(|| "ERR numeric overflow".into());
         }
         let result = (self.on_floats)(number.to_float(), operand.to_float());
         if result.is_finite() { Ok(Number::Float(result)) } else { Err("ERR result is not a number".into()) }

@@ -31,7 +31,7 @@ impl Corrections {
         let name = |key: &TouchedKey| (key.database, key.key.clone());
         let cause = match spec.origin {
             Some(origin) => (origin.module.redis_gaps.differs_on_redis)(spec.name, *arguments)
-                .or(context.differs_on_redis.get())
+                .or_else(|| context.differs_on_redis.get())
                 .map(|reason| Cause { reason, command_bytes: arguments.raw().len() / touched.len().max(1) }),
             None if self.0.is_empty() || !spec.flags.contains(Flags::MOVES_VALUE) => None,
             None => {
