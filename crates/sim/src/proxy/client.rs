@@ -39,6 +39,8 @@ pub(super) struct ProxyClient {
     script_errors: &'static [&'static str],
     /// Whether the last call took so long, or its node fared so badly, that errors were justified.
     may_have_failed: bool,
+    /// The host that the client tries before any other.
+    preferred_host: Option<usize>,
 }
 
 struct OpenConnection {
@@ -52,7 +54,12 @@ struct OpenConnection {
 
 impl ProxyClient {
     pub(super) fn new(number: usize, shared: &Shared) -> Self {
-        Self { number, shared: shared.clone(), open: None, script_errors: &[], may_have_failed: false }
+        let shared = shared.clone();
+        Self { number, shared, open: None, script_errors: &[], may_have_failed: false, preferred_host: None }
+    }
+
+    pub(super) fn prefer(&mut self, host: usize) {
+        self.preferred_host = Some(host);
     }
 
     /// Accepts these errors at any time, because the client's scripts return them.
@@ -78,6 +85,9 @@ impl ProxyClient {
         }
         if self.open.as_ref().is_some_and(|open| open.is_watching) {
             self.exchange(&[command(["UNWATCH"])]).await;
+        }
+        if let Some(host) = self.preferred_host.filter(|_| self.open.is_none()) {
+            self.connect_to(host);
         }
         loop {
             if let Some(open) = &self.open {

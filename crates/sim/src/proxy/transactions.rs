@@ -38,6 +38,11 @@ use Workload::{Bank, Expiry, Lists, Tokens};
 const OF_PROXY: [Workload; 9] = [Lists, Lists, Lists, Bank, Bank, Bank, Tokens, Tokens, Expiry];
 /// The workloads of the clients of the normal port.
 const OF_NORMAL_PORT: [Workload; 4] = [Lists, Lists, Bank, Tokens];
+/// In one run of [`CROWDS_ONE_IN`], this many more clients of one proxy transfer money between the same accounts at the
+/// same time, so that their transactions commit in groups.
+const CROWD_SIZE: usize = 5;
+const CROWDS_ONE_IN: u64 = 3;
+const CROWD_PERIOD_MS: u64 = 250;
 /// A client of the normal port gives up after this time. That is longer than a command waits for a lock.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -82,6 +87,14 @@ impl TransactionClients {
         for (number, workload) in (FIRST_CLIENT + OF_PROXY.len()..).zip(OF_NORMAL_PORT) {
             let client = TransactionClient::new(number, &shared, normal_port(number), Port::Normal);
             working.push(tasks::spawn(client.work(workload)));
+        }
+        if seed.of("crowd", 0).is_multiple_of(CROWDS_ONE_IN) {
+            let host = SmallRng::seed_from_u64(seed.of("crowd", 1)).random_range(0..host_count);
+            for number in (FIRST_CLIENT + OF_PROXY.len() + OF_NORMAL_PORT.len()..).take(CROWD_SIZE) {
+                let mut client = TransactionClient::of_proxy(number, &shared);
+                client.router.prefer(host);
+                working.push(tasks::spawn(client.work_in_crowd()));
+            }
         }
         Ok(Self { shared, working })
     }
@@ -151,6 +164,18 @@ impl<R: Router> TransactionClient<R> {
                 return self.fail(&why);
             }
             time::sleep(Duration::from_millis(self.random.random_range(1..=think_ms_max))).await;
+        }
+    }
+
+    /// Until the run is over, begins a transfer whenever the rest of the crowd does, and between the same accounts.
+    async fn work_in_crowd(mut self) {
+        let start = self.shared.hosts.borrow().start();
+        while !self.shared.is_over.get() {
+            let round = u32::try_from(start.elapsed().as_millis() / u128::from(CROWD_PERIOD_MS)).unwrap_or(0) + 1;
+            time::sleep_until(start + Duration::from_millis(CROWD_PERIOD_MS) * round).await;
+            if let Err(why) = self.transfer_in_round(round as usize).await {
+                return self.fail(&why);
+            }
         }
     }
 

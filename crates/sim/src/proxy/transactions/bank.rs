@@ -23,7 +23,17 @@ impl<R: Router> TransactionClient<R> {
         if self.tags.len() == self.shared.tags.len() && self.one_in(3) {
             return self.read_total().await;
         }
-        let [from, to] = self.two_keys(ACCOUNT);
+        let accounts = self.two_keys(ACCOUNT);
+        self.transfer(accounts).await
+    }
+
+    /// Transfers money between two accounts with different hash tags, which depend only on `round`.
+    pub(super) async fn transfer_in_round(&mut self, round: usize) -> Result<(), String> {
+        let accounts = self.keys(ACCOUNT);
+        self.transfer([round, round + 2].map(|index| accounts[index % accounts.len()].clone())).await
+    }
+
+    async fn transfer(&mut self, [from, to]: [String; 2]) -> Result<(), String> {
         let transfer = Transfer { id: self.unique_value(), from, to, amount: self.random.random_range(1..1000) };
         let outcome = if self.one_in(4) {
             self.transfer_after_watch(&transfer).await?
