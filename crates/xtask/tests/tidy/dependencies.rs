@@ -636,6 +636,8 @@ fn manifests_say_why_they_need_a_library() {
                 has_reason = false;
             } else if line.starts_with('#') {
                 has_reason = true;
+            } else if line.starts_with(']') {
+                // This line ends a list of features.
             } else if name.is_empty() || OBVIOUS.contains(&name) || ROWS.iter().any(|row| row.name == name) {
                 has_reason = false;
             } else if in_dependencies && !has_reason {
