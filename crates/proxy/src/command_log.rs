@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 use resp::Reply;
 
-use crate::merge::{each, line};
+use crate::encoded::{each, line};
 
 /// Merges the replies to GET, the newest entry first. A node that leads several shards has replied several times.
 pub(crate) fn merged<'a>(logs: impl Iterator<Item = &'a Bytes>) -> Vec<&'a [u8]> {

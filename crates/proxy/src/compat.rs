@@ -6,7 +6,7 @@ use bytes::Bytes;
 use resp::{Protocol, Reply};
 use shard::{MASTERDOWN, Marker, NOREPLICAS, READONLY, UNCERTAIN};
 
-use crate::merge::each;
+use crate::encoded::each;
 
 /// The error that such a backend replies instead of a redirection.
 const ELSEWHERE: &str = "MOVED to another leader";

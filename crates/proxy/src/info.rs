@@ -6,14 +6,14 @@ use crate::{command_stats, key_counts};
 
 /// The INFO text of the proxy's node. Its section Keyspace is empty.
 #[derive(Debug, PartialEq, Eq)]
-pub struct LocalInfo {
+pub struct LocalSections {
     /// The sections that the client has asked for.
     pub text: String,
     /// The `run_id` of the node.
     pub run_id: String,
 }
 
-impl LocalInfo {
+impl LocalSections {
     /// The command that asks a leader for its share; `None` if the client's sections need no leader.
     pub fn request(&self) -> Option<Vec<u8>> {
         let mut words = vec!["INFO"];
@@ -62,7 +62,7 @@ mod tests {
     fn sections_without_their_leaders_are_named() {
         let text = "# Commandstats\r\ncmdstat_get:calls=1\r\n\r\n# Proxy\r\na:1\r\n\r\n# Keyspace\r\n".to_owned();
         assert_eq!(
-            LocalInfo { text, run_id: String::new() }.without_leaders(),
+            LocalSections { text, run_id: String::new() }.without_leaders(),
             "# Proxy\r\na:1\r\n\r\n# Unavailable\r\nunavailable_sections:commandstats,keyspace\r\n"
         );
     }

@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use commands::{InPlace, KeyPositions, QueryHost, ReplyMerge};
 use keyspace::{Random, SCAN_DONE, scan_from};
-use resp::{Reply, ReplyEnds};
+use resp::Reply;
 use shard::exec_abort;
 use slot::Slot;
 
 use crate::command_log;
-use crate::info::LocalInfo;
+use crate::encoded::{each, line};
+use crate::info::LocalSections;
 
 /// How the replies to the parts of a split command are merged. Where the parts can fail independently, the first
 /// error is the reply.
@@ -46,7 +47,7 @@ pub enum Merge {
     /// The reply to EXEC, taken from the replies to MULTI, the queued commands and EXEC.
     Transaction,
     /// The proxy node's own INFO text, completed by all leaders. Without replies, the text names the missing sections.
-    Info(Box<LocalInfo>),
+    Info(Box<LocalSections>),
     /// The newest entries of the nodes' command logs.
     CommandLog {
         /// The entries of the proxy's node.
@@ -139,24 +140,6 @@ impl Merge {
             }
         }
     }
-}
-
-/// Splits consecutive encoded replies.
-pub(crate) fn each(replies: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let (mut ends, mut start) = (ReplyEnds::default(), 0);
-    std::iter::from_fn(move || {
-        let end = ends.next(replies)?;
-        Some(&replies[std::mem::replace(&mut start, end)..end])
-    })
-}
-
-/// Parses a RESP header line that has the type byte `mark` and a number. Returns the number and the bytes after the
-/// line.
-pub(crate) fn line(reply: &[u8], mark: u8) -> Option<(i64, &[u8])> {
-    let rest = reply.strip_prefix(&[mark])?;
-    let end = rest.windows(2).position(|pair| pair == b"\r\n")?;
-    let number = std::str::from_utf8(&rest[..end]).ok()?.parse().ok()?;
-    Some((number, &rest[end + 2..]))
 }
 
 /// Writes a shard's SCAN reply, and caps its cursor at the start of the slot `bound`.
@@ -301,13 +284,5 @@ mod tests {
         assert_eq!(page(&of(bound - 1), Some(7)), of(bound - 1));
         assert_eq!(page(&of(bound + 1), Some(7)), of(bound));
         assert_eq!(page(&of(bound + 1), None), of(bound + 1));
-    }
-
-    #[test]
-    fn lines_are_read_and_nonsense_is_not() {
-        assert_eq!(line(b":12\r\n", b':'), Some((12, &b""[..])));
-        assert_eq!(line(b"*2\r\n:1\r\n", b'*'), Some((2, &b":1\r\n"[..])));
-        assert_eq!(line(b":12", b':'), None);
-        assert_eq!(line(b"$1\r\nk\r\n", b'*'), None);
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use topology::NodeId;
 
 use crate::compat;
-use crate::merge::each;
+use crate::encoded::each;
 use crate::message::{Progress, Request, Run};
 use crate::node::ProxyNode;
 use crate::patience::{CHECK_EVERY, Patience};

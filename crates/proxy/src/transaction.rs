@@ -7,7 +7,7 @@
 //!    shards becomes several commands, according to its [`strategy`]. A [`script`] runs here.
 //! 3. The attempt validates what it has read, or commits what it has written. Until then its replies mean nothing.
 //!
-//! Transactions on the same keys commit as one [`group`], and a [`prediction`] saves most round trips of a script.
+//! Transactions on the same keys commit as one [group](crate::group), and a [`prediction`] saves most round trips of a script.
 //!
 //! The [`sender`] passes each [`step`] to a backend connection, where `connection/participant.rs` runs it. A [`blocking`]
 //! command waits between two transactions. [`recovery`] finishes the transactions whose coordinator has failed.
@@ -17,10 +17,9 @@ pub(crate) mod blocking;
 mod command;
 pub(crate) mod coordinator;
 pub(crate) mod execute;
-pub(crate) mod group;
 mod hash_tags;
 mod moves;
-pub(crate) mod prediction;
+mod prediction;
 pub mod recovery;
 mod script;
 mod script_cache;
@@ -30,12 +29,13 @@ pub mod step;
 mod strategy;
 mod streams;
 mod values;
+pub(crate) mod waiters;
 
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use self::group::Member;
+use crate::group::Member;
 use crate::watch::Watch;
 
 /// The most keys that one transaction may use.

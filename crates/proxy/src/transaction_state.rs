@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use shard::{Functions, TransactionId};
 use tokio::sync::Semaphore;
 
-use crate::transaction::group::Lines;
-use crate::transaction::prediction::Predictor;
+use crate::group::Lines;
+use crate::predictor::Predictor;
 
 /// The most scripts that run on this node's proxy at once. Each has its own VM.
 pub(crate) const SCRIPTS_MAX: usize = 64;

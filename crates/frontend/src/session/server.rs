@@ -3,7 +3,6 @@
 pub(crate) mod admin;
 pub(crate) mod cluster;
 pub(crate) mod config;
-pub(crate) mod diagnostics;
 pub(crate) mod memory;
 pub(crate) mod save;
 
@@ -18,6 +17,7 @@ use shard::Replica;
 use super::auth::users::acl_command;
 use super::blocking::client_unblock;
 use super::client::list::{client_pause, client_unpause};
+use super::diagnostics::diagnostics_command;
 use super::info::info;
 use super::modules;
 use super::proxy::ProxyState;
@@ -33,7 +33,6 @@ use crate::replication::roles::Replication;
 use crate::routing::node_facts::Facts;
 use crate::service::Service;
 use config::{ConfigChange, config_get, config_rewrite, config_set};
-use diagnostics::diagnostics_command;
 use memory::{malloc_stats, memory_doctor, memory_purge, memory_stats};
 use save::{HIDDEN_LEADER, background_save, begin_save, snapshot_in_background};
 

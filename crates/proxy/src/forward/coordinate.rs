@@ -9,12 +9,12 @@ use resp::{ArgumentRanges, Arguments, parse_stored};
 use shard::{ExecutedCommand, UNCERTAIN};
 
 use super::Forwarder;
+use crate::group::Head;
 use crate::host::ProxyClient;
 use crate::node::ProxyNode;
 use crate::queue::error;
 use crate::transaction::coordinator::Coordinator;
 use crate::transaction::execute::Executed;
-use crate::transaction::group::Head;
 use crate::transaction::sender::StepSender;
 use crate::transaction::{Stop, Work, blocking};
 

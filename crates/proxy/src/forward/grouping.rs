@@ -1,4 +1,4 @@
-//! Lets a client's transaction commit in a [group](crate::transaction::group) with others on the same keys.
+//! Lets a client's transaction commit in a [group](crate::group) with others on the same keys.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,10 +11,10 @@ use tokio::time::Instant;
 
 use super::Forwarder;
 use super::coordinate::report;
-use crate::merge::each;
+use crate::encoded::each;
+use crate::group::{GroupCommit, GroupKind, Head, Member, Turn, Waiter};
 use crate::queue::{QueuedForward, error};
 use crate::transaction::coordinator::Coordinator;
-use crate::transaction::group::{GroupCommit, GroupKind, Head, Member, Turn, Waiter};
 use crate::transaction::sender::StepSender;
 use crate::transaction::step::Step;
 use crate::transaction::{Stop, Work};

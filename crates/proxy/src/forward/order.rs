@@ -23,7 +23,7 @@ use super::coordinate::Coordinated;
 use crate::merge::Merge;
 use crate::queue::{Effect, QueuedForward};
 use crate::transaction::sender::StepSender;
-use crate::transaction::{Stop, Work, blocking};
+use crate::transaction::{Stop, Work, waiters};
 
 /// A transaction across shards takes about as long as this many rounds.
 const TRANSACTION_ROUNDS: usize = 4;
@@ -178,7 +178,7 @@ impl Forwarder {
         let (node, client_context, address) = (&*self.node, &self.client_context, self.client.address());
         let mut sender =
             StepSender { node, links: &mut self.links, client_context, address, timeout: self.timeout, replies: None };
-        let waited = blocking::waited_keys(&mut sender, first_fills.keys().cloned().collect(), age).await?;
+        let waited = waiters::waited_keys(&mut sender, first_fills.keys().cloned().collect(), age).await?;
         Ok(waited.iter().filter_map(|key| first_fills.get(key)).copied().min())
     }
 

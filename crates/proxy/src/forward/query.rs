@@ -17,7 +17,8 @@ use tokio::time::Instant;
 
 use super::Forwarder;
 use super::coordinate::Coordinated;
-use crate::merge::{Merge, each};
+use crate::encoded::each;
+use crate::merge::Merge;
 use crate::plan::Plan;
 use crate::queue::{QueuedForward, error};
 use crate::transaction::Work;

@@ -12,11 +12,12 @@ use slot::Slot;
 use tokio::time::Instant;
 use topology::ShardId;
 
-use super::group::Handovers;
-use super::prediction::{CallSite, Deferred, Expected};
+use super::prediction::{Deferred, Expected};
 use super::sender::{StepSender, count_of, is_status, latest_time};
 use super::step::{AttemptId, Decision, RunReply, RunStep, Step, WATCH_FAILED};
 use super::{BYTES_MAX, KEYS_MAX, RUN_TIME_MAX, Stop, TOO_MANY_BYTES, TOO_MANY_KEYS, TOO_SLOW};
+use crate::group::Handovers;
+use crate::predictor::CallSite;
 use crate::queue::null_array;
 
 /// Time stands still in a workspace. So that all shards have about the same time, an attempt opens its workspaces within

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use commands::Spec;
 use keyspace::{Context, Keyspace, Settings};
-use resp::{ArgumentRanges, Arguments, Reply, parse_stored};
+use resp::{Arguments, Reply};
 use shard::Operation;
 
 use super::attempt::Attempt;
@@ -57,22 +57,9 @@ pub(super) fn scratch_keyspace(attempt: &Attempt<'_, '_>) -> Keyspace {
     keyspace
 }
 
-pub(super) fn is_error(reply: &[u8]) -> bool {
-    reply.starts_with(b"-")
-}
-
 /// Encodes a reply.
 pub(super) fn encode(operation: &Operation, write: impl FnOnce(&mut Reply)) -> Bytes {
     let mut reply = Reply::new(operation.protocol);
     write(&mut reply);
     reply.into_bytes().into()
-}
-
-/// Splits consecutive RESP arrays.
-pub(super) fn each_command(mut raw: Bytes) -> impl Iterator<Item = Bytes> {
-    let mut ranges = ArgumentRanges::default();
-    std::iter::from_fn(move || {
-        let length = parse_stored(&raw, &mut ranges).ok()?.raw().len();
-        Some(raw.split_to(length))
-    })
 }

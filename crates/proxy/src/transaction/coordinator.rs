@@ -16,7 +16,7 @@ use super::script::Scripts;
 use super::sender::StepSender;
 use super::step::Step;
 use super::{RUN_TIME_MAX, Stop, Work};
-use crate::merge::each;
+use crate::encoded::each;
 use crate::patience::Patience;
 use crate::queue::null_array;
 

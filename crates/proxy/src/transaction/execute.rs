@@ -11,11 +11,12 @@ use shard::{CrossShardKeys, Operation, ScriptResult};
 use topology::ShardId;
 
 use super::attempt::Attempt;
-use super::command::{Command, each_command, encode};
-use super::group::{Handovers, Member};
+use super::command::{Command, encode};
 use super::script::{self, Scripts};
 use super::strategy::{execute_on_data, only_shard};
-use super::{Stop, TOO_MANY_REPLY_BYTES, Work, blocking, hash_tags, script_cache, streams};
+use super::{Stop, TOO_MANY_REPLY_BYTES, Work, hash_tags, script_cache, streams, waiters};
+use crate::encoded::each_command;
+use crate::group::{Handovers, Member};
 
 /// A group takes no further member after this time, or with replies of this size.
 const GROUP_TIME_MAX: Duration = Duration::from_millis(50);
@@ -111,7 +112,7 @@ impl Executor<'_, '_> {
         self.attempt.checks_memory = needs_memory;
         self.attempt.adds_data = needs_memory;
         let contested = self.attempt.handovers.take().unwrap_or_default().contested;
-        let waited = blocking::waited_keys(self.attempt.sender, Vec::from_iter(contested), Duration::ZERO).await?;
+        let waited = waiters::waited_keys(self.attempt.sender, Vec::from_iter(contested), Duration::ZERO).await?;
         if waited.is_empty() { Ok(replies.into()) } else { Err(Stop::BlockedClient) }
     }
 

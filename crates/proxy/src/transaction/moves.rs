@@ -5,10 +5,10 @@ use commands::Arity;
 
 use super::Stop;
 use super::attempt::Attempt;
-use super::command::{Command, encode, is_error};
+use super::command::{Command, encode};
 use super::prediction::Expected;
 use super::sender::{bulk_of, count_of};
-use crate::merge::{each, line};
+use crate::encoded::{each, is_error, line};
 
 /// The arguments of a move between lists.
 struct ListMove {

@@ -21,12 +21,12 @@ use super::Stop;
 use super::attempt::Attempt;
 use super::command::{Command, encode};
 use super::moves::bulks_of;
-use super::prediction::CallPath;
 use super::script_cache::CacheChanges;
 use super::sender::bulk_of;
 use super::step::Step;
 use super::strategy::{execute_on_data, only_shard};
 use crate::plan::any_slot;
+use crate::predictor::CallPath;
 use crate::queue::error;
 use crate::transaction_state::SCRIPTS_MAX;
 

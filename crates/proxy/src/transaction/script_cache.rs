@@ -10,7 +10,7 @@ use shard::ScriptHash;
 
 use super::Stop;
 use super::attempt::Attempt;
-use crate::merge::each;
+use crate::encoded::each;
 use crate::queue::error;
 
 const NOT_EVERYWHERE: &str =

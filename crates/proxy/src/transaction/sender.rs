@@ -12,7 +12,7 @@ use super::step::{Step, UNSUPPORTED};
 use super::{NO_MEMORY_IN_PROXY, Stop, TOO_MANY_REPLY_BYTES};
 use crate::connections::BackendLinks;
 use crate::context::ClientContext;
-use crate::merge::line;
+use crate::encoded::line;
 use crate::message::Run;
 use crate::node::ProxyNode;
 use crate::patience::Patience;

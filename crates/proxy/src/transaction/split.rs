@@ -8,9 +8,10 @@ use shard::Operation;
 use topology::ShardId;
 
 use super::attempt::Attempt;
-use super::command::{Command, encode, is_error};
+use super::command::{Command, encode};
 use super::sender::count_of;
 use super::{BYTES_MAX, Stop, TOO_MANY_BYTES};
+use crate::encoded::is_error;
 use crate::merge::Merge;
 
 /// The positions of some keys of a command, and the shard that has them.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use resp::Reply;
 use shard::{Field, KeySet, Operation, Precondition, TransactionId, take_database, take_field};
 
-use crate::merge::{each, line};
+use crate::encoded::{each, line};
 
 /// The name of the command. It has no row in the command table, so no client and no script can call it.
 pub const STEP_COMMAND: &[u8] = b"PROXY.TRANSACTION";

@@ -6,8 +6,9 @@ use shard::Operation;
 use topology::ShardId;
 
 use super::attempt::Attempt;
-use super::command::{Command, each_command, encode};
+use super::command::{Command, encode};
 use super::{Stop, moves, split, streams, values};
+use crate::encoded::each_command;
 use crate::merge::Merge;
 use crate::plan;
 use crate::queue::error;

@@ -6,10 +6,10 @@ use shard::Operation;
 
 use super::Stop;
 use super::attempt::Attempt;
-use super::command::{Command, encode, is_error};
+use super::command::{Command, encode};
 use super::sender::bulk_of;
 use super::split::{Share, in_order};
-use crate::merge::{each, line};
+use crate::encoded::{each, is_error, line};
 
 /// The options that limit a reply. MAXCOUNT and MAXSIZE apply to all streams together.
 #[derive(Clone, Copy)]

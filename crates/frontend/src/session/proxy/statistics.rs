@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use commands::{Handler, NodeCommand, ObserveCommand, Spec};
-use proxy::info::LocalInfo;
+use proxy::info::LocalSections;
 use proxy::merge::Merge;
 use proxy::plan::Plan;
 use proxy::queue::Effect;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply, parse_stored};
 
+use crate::session::diagnostics::{SHOWN_DEFAULT, diagnostics_command};
 use crate::session::info::info;
-use crate::session::server::diagnostics::{SHOWN_DEFAULT, diagnostics_command};
 use crate::session::{Exchange, Next, Session};
 
 impl Session {
@@ -48,7 +48,7 @@ impl Session {
         info(&self.node, &self.client, &self.replica, self.proxy.is_proxy_client(), arguments, &mut reply);
         let text = String::from_utf8(reply.into_bytes()).ok()?;
         let (_, text) = text.trim_end().split_once("\r\n")?;
-        let local = LocalInfo { text: format!("{text}\r\n"), run_id: self.node.process.run_id.clone() };
+        let local = LocalSections { text: format!("{text}\r\n"), run_id: self.node.process.run_id.clone() };
         Some(Plan::on_all(&local.request()?, &self.shard_map()?, Merge::Info(Box::new(local))))
     }
 

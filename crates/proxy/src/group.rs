@@ -21,7 +21,7 @@ use slot::Slot;
 use tokio::sync::oneshot;
 use topology::ShardId;
 
-use super::command::each_command;
+use crate::encoded::each_command;
 
 /// A transaction with more keys or bytes runs alone.
 const KEYS_MAX: usize = 64;
@@ -36,10 +36,10 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub(crate) struct Member {
     pub(crate) client: u64,
-    pub(super) caller: Caller,
+    pub(crate) caller: Caller,
     /// The client's command, or its commands from MULTI to EXEC.
-    pub(super) operation: Operation,
-    pub(super) is_multi: bool,
+    pub(crate) operation: Operation,
+    pub(crate) is_multi: bool,
     keys: BTreeSet<Bytes>,
 }
 
@@ -238,15 +238,15 @@ impl Drop for Head {
 /// Finds the keys from which a member may take what an earlier member has pushed. A client that is blocked on such a key
 /// must be served in between, which a group does not allow.
 #[derive(Default)]
-pub(super) struct Handovers {
+pub(crate) struct Handovers {
     filled_earlier: BTreeSet<Bytes>,
     filled_now: BTreeSet<Bytes>,
-    pub(super) contested: BTreeSet<Bytes>,
+    pub(crate) contested: BTreeSet<Bytes>,
 }
 
 impl Handovers {
     /// Records one of the `key_count` keys of a command.
-    pub(super) fn record(&mut self, spec: &Spec, key: &[u8], key_count: usize) {
+    pub(crate) fn record(&mut self, spec: &Spec, key: &[u8], key_count: usize) {
         let only_adds = commands::may_fill_queue(spec) && key_count == 1 && !spec.flags.contains(Flags::MOVES_VALUE);
         if spec.is_write() && !only_adds {
             self.contested.extend(self.filled_earlier.get(key).cloned());
@@ -256,7 +256,7 @@ impl Handovers {
         }
     }
 
-    pub(super) fn end_member(&mut self) {
+    pub(crate) fn end_member(&mut self) {
         self.filled_earlier.extend(std::mem::take(&mut self.filled_now));
     }
 }
