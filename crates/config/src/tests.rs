@@ -109,6 +109,7 @@ fn every_row_writes_a_field_of_its_own() {
             ParamKind::Memory { min, .. } if param.text(&Settings::defaults()) != min.to_string() => min.to_string(),
             ParamKind::Memory { max, .. } => max.to_string(),
             ParamKind::Choice { words, .. } => words[words.len() - 1].to_owned(),
+            ParamKind::Text { .. } if param.name == "redis-version" => "7.0.15".to_owned(),
             ParamKind::Text { .. } | ParamKind::Bytes { .. } => "other".to_owned(),
             ParamKind::Ignored(_) | ParamKind::Words { .. } => continue,
         };

@@ -10,7 +10,7 @@ import sys
 
 # Where a document does not show what Redis answers: cell, step, what it shows, what is right, and why.
 WRONG = [
-    ("0.1", "the cell", "7.2.10", "8.2.3", "the version that its author had"),
+    ("0.1", "the cell", "7.2.10", "7.2.4", "the version that its author had"),
     ("3.2", "EXPIRE session:user123:* 1800", "(integer) 3", "(integer) 0", "EXPIRE takes one key, not a pattern"),
     ("3.3", "ZCOUNT rate_limit:user123:api_call 1705315260 1705315320", "(integer) 3", "(integer) 0", "all scores are higher"),
 ]
@@ -25,6 +25,8 @@ REFUSED = {"1.26": "not allowed in cluster mode"}
 VARIES = re.compile(r"(INFO|SLOWLOG|SRANDMEMBER|SPOP|BGREWRITEAOF)\b")
 # The same in what a cell prints: such parts become equal.
 PARTS = [
+    # Cairn reports a later version of Redis than Valkey does.
+    (re.compile(r"(?<=Redis version: )8\.2\.3"), "7.2.4"),
     # A real server may still be at the BGSAVE before.
     (re.compile(r"\(error\) ERR Background save already in progress"), "OK"),
     # redis-cli shows the duration of a command that took half a second, as the first ones of a new cluster may.
