@@ -29,7 +29,7 @@ const BYTES_MAX: usize = 64 << 10;
 /// The most members of a group, and of a line.
 const GROUP_MAX: usize = 64;
 const LINE_MAX: usize = 4096;
-/// After this time in a line a transaction runs alone, because the head may be waiting for something that it does not need.
+/// After this time in a line, a transaction runs alone. The head may be stuck on a key that only the head needs.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// A transaction that may run in a group.

@@ -314,7 +314,7 @@ impl Stats {
         self.count(tally, ran, now_ms);
     }
 
-    /// Like [`Self::ran`], without HOTKEYS. That samples a transaction across shards where its writes are applied.
+    /// Like [`Self::ran`], without HOTKEYS. The shards sample the writes of a transaction when they apply them.
     #[inline]
     pub fn count(&self, tally: &Tally, ran: &ExecutedCommand<'_>, now_ms: impl Fn() -> u64) {
         let failed = ran.reply.first() == Some(&b'-');

@@ -197,7 +197,7 @@ impl<'a, 'b> Query<'a, 'b> {
         }
     }
 
-    /// Takes `nin` for `in`, and `noneof` for `anyof`.
+    /// Treats `nin` as `in`, and `noneof` as `anyof`. The caller negates the result.
     fn relates(&mut self, value: Value<'a>, relation: Relation, list: &[Value<'a>]) -> Outcome<bool> {
         let needs_all = relation == Relation::SubsetOf;
         match (relation, value) {

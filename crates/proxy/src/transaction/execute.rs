@@ -28,7 +28,7 @@ const KEY_BYTES_MAX: usize = 256;
 #[derive(Default)]
 pub(crate) struct Executed {
     pub(crate) commands: Vec<ClientCommand>,
-    /// The results of the scripts, each after its client.
+    /// The client and the result of each script.
     pub(crate) scripts: Vec<(u64, ScriptResult)>,
     /// While hot keys are tracked: the keys of each client that has used several shards.
     pub(crate) crossings: Vec<CrossShardKeys>,
