@@ -76,6 +76,13 @@ pub(crate) struct Client {
     server: Option<(u16, PathBuf)>,
 }
 
+impl Drop for Client {
+    /// Closing the descriptor is not enough: a process that another test is starting holds a copy until its `exec`.
+    fn drop(&mut self) {
+        let _ = self.stream.shutdown(std::net::Shutdown::Write);
+    }
+}
+
 impl Client {
     /// Connects, or returns the error.
     pub(crate) fn try_connect(address: SocketAddr, timeout: Duration) -> io::Result<Self> {
@@ -100,7 +107,9 @@ impl Client {
     /// A master that Sentinels watch disconnects its clients a moment after it has stepped down, and runs no command
     /// that it has not answered by then. If that hits the first [`Self::call`], the client connects again.
     pub(crate) fn to_server(port: u16, log: &Path) -> Self {
-        Self { server: Some((port, log.to_path_buf())), ..Self::connect(port) }
+        let mut client = Self::connect(port);
+        client.server = Some((port, log.to_path_buf()));
+        client
     }
 
     /// Runs a command whose words are separated by single spaces.
