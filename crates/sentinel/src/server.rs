@@ -9,10 +9,11 @@
 use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use adapters::sentinel::{Event, Process, SentinelRequest, SentinelState, events};
-use config::Config;
+use config::{Config, Users};
 use raft::Clock;
 use resp::{Decoded, Limits, Protocol, Reply, RequestDecoder};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -25,6 +26,8 @@ use crate::session::{Facts, Next, Session};
 const POLL_EVERY: Duration = Duration::from_millis(50);
 /// How many events may be pending for a client. A slower client is disconnected.
 const EVENTS_MAX: usize = 1024;
+/// How many changes of the users may be pending for a client. A slower client skips the older ones.
+const USER_CHANGES_MAX: usize = 16;
 /// The maximum size of a command's argument, and the maximum number of arguments.
 const ARGUMENT_BYTES_MAX: usize = 16 << 10;
 const ARGUMENTS_MAX: usize = 64;
@@ -80,6 +83,8 @@ pub struct SentinelServer<W: Watcher, C: Clock> {
     process: Process,
     started_ms: u64,
     events: broadcast::Sender<Event>,
+    /// The users after each change.
+    user_changes: broadcast::Sender<Arc<Users>>,
     /// The last state for which events were published. `None` while there are no subscribers.
     published_state: RefCell<Option<SentinelState>>,
     clients: Cell<usize>,
@@ -93,6 +98,9 @@ impl<W: Watcher, C: Clock> SentinelServer<W, C> {
     /// Creates the server. `process` has the ids, the port and the version for INFO.
     pub fn new(watcher: W, config: Config, clock: C, process: Process, audit: RecordAudit) -> Rc<Self> {
         let started_ms = clock.wall_ms();
+        let user_changes = broadcast::Sender::new(USER_CHANGES_MAX);
+        let sender = user_changes.clone();
+        config.watch_users(move |users| drop(sender.send(Arc::clone(users))));
         Rc::new(Self {
             watcher,
             config,
@@ -101,6 +109,7 @@ impl<W: Watcher, C: Clock> SentinelServer<W, C> {
             process,
             started_ms,
             events: broadcast::Sender::new(EVENTS_MAX),
+            user_changes,
             published_state: RefCell::default(),
             clients: Cell::default(),
             accepted: Cell::default(),
@@ -208,6 +217,7 @@ impl<W: Watcher, C: Clock> Connection<'_, W, C> {
     async fn run(mut self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<(), Disconnected> {
         let (mut decoder, mut input) = (RequestDecoder::new(), Vec::new());
         let log_in_until = tokio::time::Instant::now() + LOGS_IN_WITHIN;
+        let mut user_changes = self.server.user_changes.subscribe();
         loop {
             // This also drops an event that has just been written for a deleted user.
             if self.session.has_lost_user(&self.server.config.users()) {
@@ -235,6 +245,10 @@ impl<W: Watcher, C: Clock> Connection<'_, W, C> {
             tokio::select! {
                 biased;
                 () = login_timeout => return Err(Disconnected),
+                // The user may have been created again since, with another password.
+                users = user_changes.recv() => if users.is_ok_and(|users| self.session.has_lost_user(&users)) {
+                    return Err(Disconnected);
+                },
                 // Disconnect a client that has missed events, so that it asks for the state again.
                 event = event => self.session.receive(&event.map_err(|_| Disconnected)?, &mut self.reply),
                 read = rest.read_buf(&mut input) => if read.map_err(|_| Disconnected)? == 0 { return Ok(()) },
