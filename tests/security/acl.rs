@@ -5,6 +5,7 @@ mod edited_files;
 mod joining;
 mod paused_node;
 mod redis_files;
+mod restarted_node;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -337,6 +338,19 @@ fn a_start_names_the_users_that_commands_have_made_different_from_the_file() {
     for warning in ["CAN STILL LOG IN", "default needs NO PASSWORD"] {
         wait_for(warning, || server.process().output().contains(warning).then_some(()));
     }
+}
+
+#[test]
+fn a_deleted_user_loses_its_connections_to_the_sentinel_port() {
+    let port = free_port();
+    let server = Server::start(&["--sentinel-port", &port.to_string()]);
+    let (mut admin, mut subscriber) = (server.client(), Client::connect(port));
+    assert_eq!(admin.run("ACL SETUSER ann on >pw"), Value::ok());
+    assert_eq!(subscriber.run("AUTH ann pw"), Value::ok());
+    assert_eq!(subscriber.run("SUBSCRIBE +switch-master").elements().len(), 3);
+    assert_eq!(admin.run("ACL DELUSER ann"), Value::Integer(1));
+    assert_eq!(admin.run("ACL SETUSER ann on >other"), Value::ok());
+    assert!(subscriber.until_closed().expect("an end").is_empty());
 }
 
 #[test]

@@ -303,8 +303,20 @@ impl Config {
         present.source.map(|(_, version)| (version, present.shared.to_stored()))
     }
 
-    /// Activates what [`Self::shared_users`] has returned in the previous process, until the node has caught up.
-    /// Returns false if these users cannot be read.
+    /// Like [`Self::shared_users`], but returns the saved users while they are newer.
+    pub fn newest_users(&self) -> Option<(u64, Vec<u8>)> {
+        let saved =
+            self.shared.users.present.read().saved.as_ref().map(|(version, users)| (*version, users.to_stored()));
+        saved.into_iter().chain(self.shared_users()).max_by_key(|(version, _)| *version)
+    }
+
+    /// Whether the process saves the users for its next start.
+    pub fn saves_users(&self) -> bool {
+        self.is_saving_users(u64::MAX)
+    }
+
+    /// Activates what [`Self::shared_users`] has returned in the previous process or on another node, until the node has
+    /// caught up. Returns false if these users cannot be read.
     pub fn use_saved_users(&self, version: u64, stored: &[u8]) -> bool {
         let Ok(users) = Users::stored(stored) else { return false };
         self.shared.users.rebuild(&self.current().requirepass, |present| present.saved = Some((version, users)));

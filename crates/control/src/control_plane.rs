@@ -233,6 +233,11 @@ impl ControlPlane {
         self.process.lifecycle.becomes_ready().await
     }
 
+    /// Waits until the node has fetched the users that have changed while it was down, or has failed.
+    pub async fn await_missed_users(&self) {
+        self.process.lifecycle.await_missed_users().await;
+    }
+
     /// Waits for a fatal failure of the node.
     pub async fn failure(&self) -> Failure {
         self.process.lifecycle.failure().await
@@ -298,6 +303,13 @@ impl ControlPlane {
         let status = self.home().status();
         let members = status.voters.values().chain(status.learners.values());
         members.filter(|member| member.node != local).map(Member::address).collect()
+    }
+
+    /// The group that this node shares with its peers. It is read from the manifest, because the group may not be open yet.
+    pub(crate) fn shared_group(&self) -> Option<GroupId> {
+        let identity =
+            if self.cluster().is_some() { self.local.loaded_manifest()?.meta } else { self.local.identity() };
+        identity.map(|identity| identity.group)
     }
 
     /// The state of Pub/Sub between this node and the others.

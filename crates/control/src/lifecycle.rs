@@ -39,15 +39,31 @@ impl fmt::Display for Failure {
     }
 }
 
-/// The two events of a node that tasks can wait for: it becomes ready for clients, and it fails. Each happens at most
-/// once.
+/// The events of a node that tasks can wait for: it has fetched the users that it has missed, it becomes ready for clients,
+/// and it fails. Each happens at most once.
 #[derive(Default)]
 pub(crate) struct Lifecycle {
+    has_fetched_users: watch::Sender<bool>,
     is_loaded: watch::Sender<bool>,
     failure: watch::Sender<Option<Failure>>,
 }
 
 impl Lifecycle {
+    /// Records that the node has asked the other nodes for the users, or has nobody to ask.
+    pub(crate) fn set_fetched_users(&self) {
+        self.has_fetched_users.send_replace(true);
+    }
+
+    /// Waits for [`Self::set_fetched_users`] or a failure.
+    pub(crate) async fn await_missed_users(&self) {
+        let mut has_fetched = self.has_fetched_users.subscribe();
+        tokio::select! {
+            biased;
+            _ = has_fetched.wait_for(|has_fetched| *has_fetched) => (),
+            _ = self.failure() => (),
+        }
+    }
+
     /// Whether clients can be served.
     pub(crate) fn is_loaded(&self) -> bool {
         *self.is_loaded.borrow()

@@ -5,7 +5,7 @@
 /// "You" is the receiving node. A group's id has 16 bytes, the most significant first.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Request {
-    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5, 6")]
     pub kind: ::core::option::Option<request::Kind>,
 }
 /// Nested message and enum types in `Request`.
@@ -27,12 +27,15 @@ pub mod request {
         /// What has your replica found in a comparison of the replicas?
         #[prost(message, tag = "5")]
         Check(super::CheckRequest),
+        /// I have just started. Do you have newer ACL users than I?
+        #[prost(message, tag = "6")]
+        NewerUsers(super::UsersRequest),
     }
 }
 /// The answer to a Request, unless it is a refusal or a number: those have the encoding of version 0.3.0.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Answer {
-    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub kind: ::core::option::Option<answer::Kind>,
 }
 /// Nested message and enum types in `Answer`.
@@ -56,6 +59,8 @@ pub mod answer {
         BucketDigests(super::Numbers),
         #[prost(message, tag = "7")]
         KeyDigests(super::KeyDigests),
+        #[prost(message, tag = "8")]
+        Users(super::Users),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -106,6 +111,23 @@ pub mod check_request {
         #[prost(message, tag = "6")]
         Keys(super::Numbers),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsersRequest {
+    /// The group that stores the users.
+    #[prost(bytes = "vec", tag = "1")]
+    pub group: ::prost::alloc::vec::Vec<u8>,
+    /// The version of the sender's users.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+}
+/// The ACL users in their stored form.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Users {
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    #[prost(bytes = "vec", tag = "2")]
+    pub stored: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Health {

@@ -67,7 +67,7 @@ struct KnownNodes {
 impl KnownNodes {
     /// Collects the nodes that `node` knows. `None` if it knows no other node.
     fn of(node: &ControlPlane) -> Option<Self> {
-        let (of, me, addresses) = (group_of(node)?, node.id(), node.transport()?.addresses());
+        let (of, me, addresses) = (node.shared_group()?, node.id(), node.transport()?.addresses());
         let mut others = addresses.all();
         others.retain(|other| other.node != me);
         let (local, listed) = match node.cluster() {
@@ -83,12 +83,6 @@ impl KnownNodes {
         others.extend(added);
         (!others.is_empty()).then_some(Self { of, me, local, others })
     }
-}
-
-/// The group that this node shares with its peers. It is read from the manifest, because the group may not be open yet.
-fn group_of(node: &ControlPlane) -> Option<GroupId> {
-    let identity = if node.cluster().is_some() { node.local.loaded_manifest()?.meta } else { node.local.identity() };
-    identity.map(|identity| identity.group)
 }
 
 /// Starts the tasks that keep this process the only one of its node. Announces the process's address to the other nodes
@@ -257,7 +251,7 @@ pub(crate) async fn answer(node: Arc<ControlPlane>, request: Request) -> Answer 
             duplicates::check_address_claim(&node, other, &address);
             check_address(&node, of, other, &address).await
         }
-        Request::AddressOf(of, other) if group_of(&node) == Some(of) => {
+        Request::AddressOf(of, other) if node.shared_group() == Some(of) => {
             let address = node.transport().and_then(|transport| transport.addresses().newest(other));
             address.map_or_else(|| Answer::Refused("the node is not known here".to_owned()), Answer::AskAt)
         }
@@ -268,7 +262,7 @@ pub(crate) async fn answer(node: Arc<ControlPlane>, request: Request) -> Answer 
 /// Checks a report that `other` is at this address. Refuses the report if different processes answer there and at the
 /// known address.
 async fn check_address(node: &ControlPlane, of: GroupId, other: NodeId, address: &str) -> Answer {
-    let Some(transport) = node.transport().filter(|_| group_of(node) == Some(of) && other != node.id()) else {
+    let Some(transport) = node.transport().filter(|_| node.shared_group() == Some(of) && other != node.id()) else {
         return Answer::Accepted(None);
     };
     let known = transport.addresses().newest(other).filter(|known| known != address);

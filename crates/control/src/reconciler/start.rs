@@ -11,6 +11,7 @@ use crate::cluster::stored_topology;
 use crate::control_plane::ControlPlane;
 use crate::identity::single_process;
 use crate::peer::addresses::PeerTransport;
+use crate::propagation::missed_users;
 
 /// Runs a node of a cluster, until it stops.
 pub(crate) async fn run(node: Arc<ControlPlane>, log_store: DynLogStore, transport: PeerTransport) -> io::Result<()> {
@@ -19,7 +20,10 @@ pub(crate) async fn run(node: Arc<ControlPlane>, log_store: DynLogStore, transpo
     let manifest = node.local.load_manifest()?;
     match &manifest.meta {
         None if !manifest.shards.is_empty() => return Err(not_a_cluster()),
-        None => held::bootstrap(&reconciler).await?,
+        None => {
+            node.process.lifecycle.set_fetched_users();
+            held::bootstrap(&reconciler).await?;
+        }
         Some(meta) => {
             // Check for a duplicate process BEFORE any group is opened or any other request is sent: a copy of a
             // running node's directory must not count as that node.
@@ -28,6 +32,10 @@ pub(crate) async fn run(node: Arc<ControlPlane>, log_store: DynLogStore, transpo
                 *reconciler.cluster().recovery.last_topology.lock() = Some(Arc::new(topology));
             }
             single_process::check_for_duplicate(node).await.map_err(io::Error::other)?;
+            let mut others = reconciler.cluster().addresses.all();
+            others.retain(|other| other.node != node.id());
+            missed_users::fetch(node, meta.group, &others).await;
+            node.process.lifecycle.set_fetched_users();
             superseded::check(&reconciler).await?;
             held::open_held(&reconciler).await?;
         }

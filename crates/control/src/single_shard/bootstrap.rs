@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use config::Settings;
 use platform::{DynLogStore, tasks};
-use raft::{Clock as _, Group, GroupId, LogStore, Member, NodeId, PeerAddress, ReplicaId, Role};
+use raft::{Clock as _, Group, GroupId, LogStore, Member, NodeId, PeerAddress, ReplicaId, Role, StoredMembers};
 use shard::Replica;
 use tokio::sync::mpsc;
 
@@ -27,6 +27,7 @@ use crate::control_plane::ControlPlane;
 use crate::peer::addresses::{PeerTransport, any_node_at};
 use crate::peer::messages::{Answer, Identity, Request};
 use crate::peer::request::ask;
+use crate::propagation::missed_users;
 use crate::quarantine::decision::{self, QuarantineDecision};
 use crate::quarantine::outdated_sole_voter;
 use crate::single_shard::initial_members::InitialMembers;
@@ -58,6 +59,19 @@ pub(crate) async fn open_group(
     }
     let known = manifest.shards.into_iter().next().map(|held| held.identity);
     let is_held = known.is_some();
+    let mut others = Vec::new();
+    if let Some(identity) = known.as_ref().filter(|_| listed.is_some() || node.is_peered()) {
+        // Opening the group reports a log that cannot be read.
+        let members = StoredMembers::read(&log_store, identity.group).await.unwrap_or_default();
+        others.extend(members.members().filter(|member| member.node != node.id()).cloned());
+        // A member may have moved to another of the listed addresses.
+        let mut addresses = Vec::from_iter(others.iter().map(Member::address));
+        let mut unknown = listed.as_ref().map(InitialMembers::others).unwrap_or_default();
+        unknown.retain(|listed| addresses.iter().all(|other| other.address != listed.address));
+        addresses.extend(unknown);
+        missed_users::fetch(node, identity.group, &addresses).await;
+    }
+    node.process.lifecycle.set_fetched_users();
     let mut identity = match (known, &listed) {
         (Some(identity), _) => {
             if !settings.initial_members.is_empty() {
@@ -87,7 +101,7 @@ pub(crate) async fn open_group(
     if is_held {
         first_term = outdated_sole_voter::check_at_start(node, &log_store, &transport, &identity).await?;
         if listed.is_some() || node.is_peered() {
-            end_ms = superseded::wait_unless_current(node, &log_store, &transport, identity.group).await?;
+            end_ms = superseded::wait_unless_current(node, &log_store, &transport, identity.group, &others).await?;
         }
         identity = replace_if_superseded(node, &log_store, &transport, identity, listed.as_ref()).await?;
     }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platform::DynLogStore;
-use raft::{Clock as _, Group, GroupId, LogChange, LogStore as _, Member, NodeId, StoredMembers};
+use raft::{Clock as _, Group, GroupId, LogChange, LogStore as _, Member, NodeId};
 
 use crate::control_plane::ControlPlane;
 use crate::lifecycle::Failure;
@@ -81,11 +81,11 @@ pub(crate) async fn wait_unless_current(
     store: &DynLogStore,
     transport: &PeerTransport,
     group: GroupId,
+    others: &[Member],
 ) -> io::Result<u64> {
     // Opening the group reports a log that cannot be read.
     let end_ms = shard::newest_entry_time_ms(store, group).await.unwrap_or_default().unwrap_or(0);
-    let Ok(members) = StoredMembers::read(store, group).await else { return Ok(end_ms) };
-    let others: Vec<&Member> = members.members().filter(|member| member.node != node.id()).collect();
+    let others = Vec::from_iter(others);
     let mut known = is_marked(node, group).then(|| "another server".to_owned());
     loop {
         let survey = Survey::take(transport, group, &others).await;

@@ -81,6 +81,7 @@ impl Request {
             | Self::FreeMemory
             | Self::SecondMaster { .. }
             | Self::Membership { .. }
+            | Self::NewerUsers { .. }
             | Self::Check { .. } => {
                 out.with_bytes(PROTO, &self.to_proto());
             }
@@ -175,7 +176,9 @@ impl Answer {
             Self::Configured(outcome) => out.with_bytes(41, outcome),
             Self::Profile(profile) => out.profile(profile),
             Self::Recoveries(known) => out.recoveries(known),
-            Self::Health { .. } | Self::Check(_) | Self::SecondMaster { .. } => out.with_bytes(PROTO, &self.to_proto()),
+            Self::Health { .. } | Self::Check(_) | Self::SecondMaster { .. } | Self::Users { .. } => {
+                out.with_bytes(PROTO, &self.to_proto())
+            }
             Self::NotNow => out.with_text(2, ""),
             Self::Refused(why) => out.with_text(3, why),
             Self::LacksCapacity(why) => out.with_text(13, why),

@@ -24,6 +24,9 @@ impl Request {
             Self::Membership { group, index } => {
                 Kind::Membership(proto::MembershipRequest { group: bytes(group), index })
             }
+            Self::NewerUsers { group, version } => {
+                Kind::NewerUsers(proto::UsersRequest { group: bytes(group), version })
+            }
             Self::Check { group, id, version, query } => {
                 let query = Some(match query {
                     CheckQuery::Digest => Query::Digest(Empty {}),
@@ -51,6 +54,9 @@ impl Request {
             Kind::Membership(proto::MembershipRequest { group, index }) => {
                 Self::Membership { group: id_of(group)?, index }
             }
+            Kind::NewerUsers(proto::UsersRequest { group, version }) => {
+                Self::NewerUsers { group: id_of(group)?, version }
+            }
             Kind::Check(proto::CheckRequest { group, id, version, query }) => {
                 let query = match query? {
                     Query::Digest(_) => CheckQuery::Digest,
@@ -77,6 +83,7 @@ impl Answer {
                     unreached_count: unreached_count.into(),
                 })
             }
+            Self::Users { version, stored } => Kind::Users(proto::Users { version, stored }),
             Self::SecondMaster { address, serves } => Kind::SecondMaster(proto::SecondMaster { address, serves }),
             Self::Check(CheckReply::Running(CheckProgress { done_keys, total_keys, steps })) => {
                 Kind::CheckRunning(proto::CheckProgress { done_keys, total_keys, steps })
@@ -102,6 +109,7 @@ impl Answer {
                 Self::Health { capacity_bytes, data_bytes, report }
             }
             Kind::SecondMaster(proto::SecondMaster { address, serves }) => Self::SecondMaster { address, serves },
+            Kind::Users(proto::Users { version, stored }) => Self::Users { version, stored },
             Kind::CheckRunning(proto::CheckProgress { done_keys, total_keys, steps }) => {
                 Self::Check(CheckReply::Running(CheckProgress { done_keys, total_keys, steps }))
             }
