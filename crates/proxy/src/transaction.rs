@@ -100,7 +100,7 @@ pub(crate) enum Stop {
 impl Stop {
     /// Passes a reply on, unless it is an error.
     fn at_error(reply: Bytes) -> Result<Bytes, Self> {
-        if reply.starts_with(b"-") { Err(Self::Refused(reply)) } else { Ok(reply) }
+        if crate::encoded::is_error(&reply) { Err(Self::Refused(reply)) } else { Ok(reply) }
     }
 
     fn refused(line: &str) -> Self {

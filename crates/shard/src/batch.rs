@@ -103,7 +103,7 @@ pub(crate) struct Batch {
     kind: EntryKind,
     has_scripts: bool,
     has_users: bool,
-    wants_v2: bool,
+    depends_on_semantics: bool,
     /// All items are plain writes, so none serves a blocked client.
     is_plain: bool,
     has_requests: bool,
@@ -179,7 +179,11 @@ impl Batch {
 
     /// Builds a batch of commands that no connection has staged.
     pub(crate) fn without_clients(staged: Staged, now_ns: u64) -> Self {
-        Self { has_no_clients: true, wants_v2: staged.wants_v2, ..Self::of_staged(staged, now_ns) }
+        Self {
+            has_no_clients: true,
+            depends_on_semantics: staged.depends_on_semantics,
+            ..Self::of_staged(staged, now_ns)
+        }
     }
 
     fn of_staged(staged: Staged, now_ns: u64) -> Self {
@@ -285,7 +289,7 @@ impl Batch {
         }
         self.has_scripts |= staged.has_scripts;
         self.has_users |= staged.has_users;
-        self.wants_v2 |= staged.wants_v2;
+        self.depends_on_semantics |= staged.depends_on_semantics;
         self.has_requests |= staged.has_requests;
         self.has_steps |= staged.has_steps;
         let base = offset(self.reads.len());
@@ -379,7 +383,7 @@ impl Batch {
     /// The oldest entry format that can express everything in this batch.
     pub(crate) const fn format(&self) -> u8 {
         match self.kind {
-            EntryKind::Commands if self.wants_v2 && self.allows_corrections && !self.has_scripts => {
+            EntryKind::Commands if self.depends_on_semantics && self.allows_corrections && !self.has_scripts => {
                 entry::CORRECTIONS_FORMAT
             }
             EntryKind::Import if self.allows_corrections && !self.has_scripts => entry::CORRECTIONS_FORMAT,
@@ -388,7 +392,7 @@ impl Batch {
             }
             _ if self.has_requests => REQUESTS_FORMAT,
             EntryKind::Import | EntryKind::SlotMigrations | EntryKind::Functions if self.allows_v2 => SEMANTICS_FORMAT,
-            EntryKind::Commands if self.wants_v2 && self.allows_v2 => SEMANTICS_FORMAT,
+            EntryKind::Commands if self.depends_on_semantics && self.allows_v2 => SEMANTICS_FORMAT,
             EntryKind::Import => IMPORT_FORMAT,
             EntryKind::SlotMigrations => SLOT_MIGRATION_FORMAT,
             EntryKind::Feed if self.forks_feed => entry::FEED_FORK_FORMAT,
@@ -403,7 +407,8 @@ impl Batch {
     /// Creates the staging area for commands of this batch that apply returns to their connection.
     pub(crate) fn staging_for(&self, run: &Run) -> Staged {
         let mut staged = Staged::default();
-        (staged.has_scripts, staged.has_users, staged.wants_v2) = (self.has_scripts, self.has_users, self.wants_v2);
+        (staged.has_scripts, staged.has_users, staged.depends_on_semantics) =
+            (self.has_scripts, self.has_users, self.depends_on_semantics);
         staged.is_tracked = run.is_tracked;
         staged.reply_bytes_max = Some(run.reply_bytes_max);
         staged.needs_evaluation = self.needs_evaluation();

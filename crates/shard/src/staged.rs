@@ -26,7 +26,7 @@ pub struct Staged {
     /// Whether the commands carry ACL users or ACL rules, which need an even newer entry format.
     pub(crate) has_users: bool,
     /// Whether the result of any command may depend on the version of the command semantics.
-    pub(crate) wants_v2: bool,
+    pub(crate) depends_on_semantics: bool,
     /// Whether any item belongs to a request of a proxy.
     pub(crate) has_requests: bool,
     /// Whether any item is a step of a transaction across shards.
@@ -203,7 +203,7 @@ impl Staged {
     pub fn write_script(&mut self, database: u8, raw: &[u8], by_hash: bool, has_rules: bool, shortage: Shortage) {
         self.put_tag(false);
         self.write_with(CommandHead { database, by_hash, has_rules, shortage }, raw);
-        (self.has_scripts, self.wants_v2) = (true, true);
+        (self.has_scripts, self.depends_on_semantics) = (true, true);
         self.require_evaluation();
         self.has_users |= has_rules;
     }
@@ -216,7 +216,7 @@ impl Staged {
     }
 
     fn write_with(&mut self, head: CommandHead, raw: &[u8]) {
-        self.wants_v2 |= commands::depends_on_semantics(raw);
+        self.depends_on_semantics |= commands::depends_on_semantics(raw);
         self.put_command(head, raw);
     }
 
@@ -254,14 +254,14 @@ impl Staged {
     /// Stages the next command of a transaction.
     pub fn transaction_command(&mut self, database: u8, raw: &[u8]) {
         entry::put_transaction_command(&mut self.items, CommandHead::of(database), raw);
-        self.wants_v2 |= commands::depends_on_semantics(raw);
+        self.depends_on_semantics |= commands::depends_on_semantics(raw);
     }
 
     /// Like [`Self::transaction_command`], for a command that runs or manages scripts.
     pub fn transaction_script(&mut self, database: u8, raw: &[u8], has_rules: bool, shortage: Shortage) {
         let head = CommandHead { database, by_hash: false, has_rules, shortage };
         entry::put_transaction_command(&mut self.items, head, raw);
-        (self.has_scripts, self.wants_v2) = (true, true);
+        (self.has_scripts, self.depends_on_semantics) = (true, true);
         self.require_evaluation();
         self.has_users |= has_rules;
     }
@@ -330,7 +330,7 @@ impl Staged {
         self.has_closes = false;
         self.needs_evaluation = false;
         (self.kind, self.is_tracked, self.has_steps) = (EntryKind::Commands, false, false);
-        (self.has_scripts, self.has_users, self.wants_v2, self.has_requests) = (false, false, false, false);
+        (self.has_scripts, self.has_users, self.depends_on_semantics, self.has_requests) = (false, false, false, false);
         // Shrink the buffers, so that one huge command does not pin memory for the life of the connection.
         self.plain_count = 0;
         self.items.shrink_to(BATCH_BYTES_MAX);

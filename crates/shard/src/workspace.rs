@@ -41,10 +41,9 @@ pub struct Workspace {
 
 impl Workspace {
     /// Creates a workspace without keys, whose commands run at `time_ms`. That time is not before the log clock.
-    pub fn new(data: &Data, time_ms: u64, seed: u64) -> Self {
+    pub fn new(data: &Data, time_ms: u64, seed: u64, semantics: Semantics) -> Self {
         let (time_ms, settings) = (time_ms.max(data.clock_ms()), *data.settings());
-        let part =
-            Part { time_ms, reads: ReadSet::Keys(Vec::new()), settings, semantics: Semantics::V2, writes: Vec::new() };
+        let part = Part { time_ms, reads: ReadSet::Keys(Vec::new()), settings, semantics, writes: Vec::new() };
         let (keyspace, copied) = (data.empty_copy(), BTreeSet::new());
         Self {
             keyspace,
@@ -63,7 +62,7 @@ impl Workspace {
     ///
     /// # Errors
     /// If a key is locked or migrating, or has expired by `time_ms` but not by the log clock.
-    pub fn with_all_keys(data: &Data, time_ms: u64, seed: u64) -> Result<Self, KeyRefusal> {
+    pub fn with_all_keys(data: &Data, time_ms: u64, seed: u64, semantics: Semantics) -> Result<Self, KeyRefusal> {
         if !data.migrations.closed.is_empty() {
             return Err(KeyRefusal::NotServed);
         }
@@ -71,16 +70,11 @@ impl Workspace {
         if is_expiry_due || data.transactions.has_locks() {
             return Err(KeyRefusal::Conflict);
         }
-        let mut workspace = Self::new(data, time_ms, seed);
+        let mut workspace = Self::new(data, time_ms, seed, semantics);
         (workspace.keyspace, workspace.slots) = (data.copy_to_read(), Some(data.open_slots()));
         workspace.keyspace.report_events(keyspace::EventClasses::NONE);
         workspace.part.reads = ReadSet::All(data.revision());
         Ok(workspace)
-    }
-
-    /// Lets the commands run with [`Semantics::V3`]. Call it before the first one, if the group may write that format.
-    pub fn use_corrections(&mut self) {
-        self.part.semantics = Semantics::V3;
     }
 
     /// Copies a key into the workspace, unless it is there.

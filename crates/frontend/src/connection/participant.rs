@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use keyspace::Semantics;
 use platform::DynStream;
 use platform::tasks::{self, LocalFuture};
 use proxy::transaction::step::{AttemptId, RunReply, RunStep, Step, UNSUPPORTED, WATCH_FAILED};
@@ -168,14 +169,12 @@ impl Connection {
                     let now_ms = control.time_ms();
                     let time_ms = proposed_ms.clamp(now_ms.saturating_sub(TIME_BEHIND_MAX_MS), now_ms);
                     let (time_ms, seed) = (known.stopped_clock_ms.unwrap_or(time_ms), control.random.next_u64());
-                    let mut workspace = match run.has_all_keys {
-                        true => Workspace::with_all_keys(&data, time_ms, seed)?,
-                        false => Workspace::new(&data, time_ms, seed),
-                    };
-                    if shard.formats.allows(CORRECTIONS_FORMAT) {
-                        workspace.use_corrections();
+                    let semantics =
+                        if shard.formats.allows(CORRECTIONS_FORMAT) { Semantics::V3 } else { Semantics::V2 };
+                    match run.has_all_keys {
+                        true => Workspace::with_all_keys(&data, time_ms, seed, semantics)?,
+                        false => Workspace::new(&data, time_ms, seed, semantics),
                     }
-                    workspace
                 }
                 // Without a workspace, the earlier steps have run on another leader or connection.
                 None => known.workspace.take().ok_or(Failure::NotHere)?,

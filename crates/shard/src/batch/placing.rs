@@ -166,7 +166,7 @@ impl Batch {
             self.has_requests = true;
         }
         entry::put_command(&mut self.payload, CommandHead::of(command.database), &command.raw);
-        self.wants_v2 |= commands::depends_on_semantics(&command.raw);
+        self.depends_on_semantics |= commands::depends_on_semantics(&command.raw);
         self.items += 1;
     }
 

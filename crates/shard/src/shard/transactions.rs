@@ -102,7 +102,7 @@ impl Batches {
     pub fn stage_step(&self, step: &LogStep, after_ms: u64, staged: &mut Staged) {
         let of_part = match step {
             LogStep::Prepare { part, .. } | LogStep::Commit { part, .. } => {
-                staged.wants_v2 |= part.semantics == keyspace::Semantics::V3;
+                staged.depends_on_semantics |= part.semantics == keyspace::Semantics::V3;
                 part.time_ms
             }
             LogStep::Finish { .. } | LogStep::Forget(_) | LogStep::CacheScript(_) => 0,

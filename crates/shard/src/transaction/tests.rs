@@ -61,7 +61,7 @@ fn run(workspace: &mut Workspace, data: &Data, operation: &Operation) -> Result<
 }
 
 fn part(data: &Data, lines: &[&str]) -> Part {
-    let mut workspace = Workspace::new(data, NOW_MS, 3);
+    let mut workspace = Workspace::new(data, NOW_MS, 3, keyspace::Semantics::V2);
     lines.iter().for_each(|line| drop(run(&mut workspace, data, &operation(line)).unwrap()));
     workspace.into_part()
 }
@@ -78,7 +78,7 @@ fn keys(names: &[&'static str]) -> KeySet {
 #[test]
 fn a_workspace_keeps_its_changes_to_itself() {
     let mut data = data(&["RPUSH list a", "SET n 1"]);
-    let mut workspace = Workspace::new(&data, NOW_MS, 3);
+    let mut workspace = Workspace::new(&data, NOW_MS, 3, keyspace::Semantics::V2);
     let trial = Operation { is_trial: true, ..operation("INCR n") };
     let steps = [(trial, ":2"), (operation("GET n"), "$1 1"), (operation("LPOP none"), "$-1")];
     for (operation, reply) in steps {
@@ -97,7 +97,7 @@ fn a_part_is_valid_until_one_of_its_keys_changes() {
     for (change, stays_valid) in changes {
         let mut data = data(&["SET read 1", "SET written 1"]);
         let part = part(&data, &["GET read", "INCR written", "GET absent"]);
-        let all = Workspace::with_all_keys(&data, NOW_MS, 3).unwrap().into_part();
+        let all = Workspace::with_all_keys(&data, NOW_MS, 3, keyspace::Semantics::V2).unwrap().into_part();
         assert!(part.is_valid(&data) && all.is_valid(&data));
         apply(&mut data, change);
         assert_eq!((part.is_valid(&data), all.is_valid(&data)), (stays_valid, false), "{change}");
@@ -110,8 +110,11 @@ fn a_locked_key_is_not_used_expired_or_migrated() {
     let earlier = part(&data, &["GET key"]);
     prepare(&mut data, 1, &["INCR key"]);
     assert!(!earlier.is_valid(&data));
-    assert_eq!(run(&mut Workspace::new(&data, NOW_MS, 3), &data, &operation("GET key")), Err(KeyRefusal::Conflict));
-    assert!(Workspace::with_all_keys(&data, NOW_MS, 3).is_err());
+    assert_eq!(
+        run(&mut Workspace::new(&data, NOW_MS, 3, keyspace::Semantics::V2), &data, &operation("GET key")),
+        Err(KeyRefusal::Conflict)
+    );
+    assert!(Workspace::with_all_keys(&data, NOW_MS, 3, keyspace::Semantics::V2).is_err());
     let mut slots = SlotSet::new();
     slots.insert(Slot::of_key(b"other"));
     assert!(data.may_close(&slots));
