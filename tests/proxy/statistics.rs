@@ -1,7 +1,7 @@
 //! SLOWLOG, INFO commandstats, MONITOR and the search for hot keys cover the commands of proxy clients.
 
 use super::{KEYS, check, cluster_with_sidecar, proxied, receive, roles, send, trio};
-use crate::harness::{Client, Value, wait_for};
+use crate::harness::{Client, Server, Value, wait_for};
 use crate::operations::admin_cli::Admin;
 
 const SCRIPT: &str =
@@ -63,6 +63,38 @@ fn the_statistics_of_replicated_servers_count_each_command_once() {
         check(client, &["CONFIG RESETSTAT => OK", "SET key 1 => OK"]);
         assert_eq!(calls(client, "set"), [1, 0]);
     }
+}
+
+#[test]
+fn a_node_counts_each_error_that_its_proxy_sends_once() {
+    let (nodes, sidecar) = cluster_with_sidecar(&[]);
+    for client in [&mut proxied(&nodes.list[0]), &mut sidecar.client()] {
+        check(client, &["FLUSHALL => OK", "MSET {a} x {b} x {c} x => OK", "CONFIG RESETSTAT => OK"]);
+        for key in KEYS {
+            assert!(client.run(&format!("LLEN {key}")).is_error("WRONGTYPE"));
+            assert!(client.run(&format!("LPUSH {key} 1")).is_error("WRONGTYPE"));
+            check(client, &["MULTI => OK", &format!("LPUSH {key} 1 => QUEUED")]);
+            assert!(client.run("EXEC").elements()[0].is_error("WRONGTYPE"));
+        }
+        assert!(client.run("LMOVE {a} {b} LEFT LEFT").is_error("WRONGTYPE"));
+        assert!(client.run("SUNION {a} {b} {c}").is_error("WRONGTYPE"));
+        check(client, &["MULTI => OK", "LPUSH {b} 1 => QUEUED", "LPUSH {c} 1 => QUEUED"]);
+        assert_eq!(client.run("EXEC").elements().len(), 2);
+        assert_eq!(client.run("INFO errorstats").text().trim_end(), "# Errorstats\r\nerrorstat_WRONGTYPE:count=13");
+    }
+}
+
+#[test]
+fn the_slow_log_answers_while_a_shard_has_no_master() {
+    let mut trio = trio();
+    let client = &mut proxied(&trio.nodes[0]);
+    check(client, &["CONFIG SET slowlog-log-slower-than 0 => OK", "ECHO before => before"]);
+    trio.nodes[1..].iter_mut().for_each(Server::kill);
+    wait_for("no master", || (trio.nodes[0].info("role") != "master").then_some(()));
+    assert_eq!(logged(client, "ECHO"), ["ECHO before"]);
+    assert!(matches!(client.run("COMMANDLOG LEN slow"), Value::Integer(1..)));
+    check(client, &["SLOWLOG RESET => OK"]);
+    assert_eq!(logged(client, "ECHO"), [""; 0]);
 }
 
 #[test]

@@ -33,7 +33,7 @@ use config::PipelineOrder;
 use platform::tasks::{self, LocalFuture};
 use raft::Clock;
 use resp::Reply;
-use shard::{Caller, MASTERDOWN, Marker, NOREPLICAS, REPLY_DROPPED, TransitClaim, UNCERTAIN};
+use shard::{Caller, MASTERDOWN, Marker, NOREPLICAS, REPLY_DROPPED, Stats, TransitClaim, UNCERTAIN};
 use tokio::time::Instant;
 use topology::{NodeId, ShardId};
 
@@ -41,6 +41,7 @@ use self::coordinate::Coordinated;
 use self::order::{Combining, Schedule};
 use crate::connections::BackendLinks;
 use crate::context::ClientContext;
+use crate::encoded::{each, is_error, line};
 use crate::host::ProxyClient;
 use crate::message::{Run, decode_preconditions};
 use crate::node::ProxyNode;
@@ -187,7 +188,11 @@ impl Forwarder {
         self.client.with_query_host(began_ns, &mut |host| {
             for item in std::mem::take(&mut self.forward_queue.items) {
                 let replies: Vec<Bytes> = item.replies.into_iter().flatten().collect();
+                let mark = reply.mark();
                 item.plan.merge.write_for(host, &replies, seed, reply);
+                if !item.has_counted_errors {
+                    count_errors(&self.node.stats, reply.since(mark), item.transaction.is_some());
+                }
             }
         });
     }
@@ -215,7 +220,8 @@ impl Forwarder {
         let item = &mut self.forward_queue.items[position];
         item.transaction = transaction;
         match coordinated {
-            Coordinated::Reply(reply) | Coordinated::Refused(reply) => item.replies[0] = Some(reply),
+            Coordinated::Reply(reply) => (item.replies[0], item.has_counted_errors) = (Some(reply), true),
+            Coordinated::Refused(reply) => item.replies[0] = Some(reply),
             Coordinated::Unavailable(reply) | Coordinated::Uncertain(reply) => {
                 (item.replies[0], self.has_failed, self.has_waited) = (Some(reply), true, true)
             }
@@ -405,6 +411,10 @@ impl Forwarder {
                 }
                 Some(Marker::Watched(keys)) => Some(add_watched(&mut self.links, parts.shard, keys)),
             };
+            if parts.leader.0 == self.node.control.id().0 && marker.is_none() {
+                item.has_counted_errors |=
+                    item.transaction.is_some() || item.replies[at].as_deref().is_some_and(is_error);
+            }
             if let Some(watch) = item.transaction.as_ref().and_then(|transaction| transaction.watch.as_ref())
                 && watch.bound.is_some()
                 && outcome.end != End::Resend
@@ -431,8 +441,8 @@ impl Forwarder {
     fn give_up(&mut self, cause: Option<&Bytes>) {
         let in_cluster = self.node.control.serves_cluster();
         for item in &mut self.forward_queue.items {
-            if item.works_without_shards() && item.replies.contains(&None) {
-                item.replies.clear();
+            if item.is_for_monitoring() && item.replies.contains(&None) {
+                item.omit_unavailable_shards();
                 continue;
             }
             self.has_failed |= item.replies.contains(&None);
@@ -444,6 +454,15 @@ impl Forwarder {
             let missing = item.replies.iter_mut().filter(|reply| reply.is_none());
             missing.for_each(|reply| *reply = cause.cloned().or_else(|| Some(error(usual))));
         }
+    }
+}
+
+/// Counts a reply for INFO errorstats if it is an error. The errors in the reply to EXEC count too.
+fn count_errors(stats: &Stats, reply: &[u8], is_exec: bool) {
+    match line(reply, b'*').filter(|_| is_exec) {
+        Some((_, replies)) => each(replies).filter(|one| is_error(one)).for_each(|one| stats.error(one)),
+        None if is_error(reply) => stats.error(reply),
+        None => (),
     }
 }
 

@@ -57,6 +57,8 @@ pub(crate) struct QueuedForward {
     /// For each [`Part`] of the plan, its reply once that has arrived.
     pub(crate) replies: Vec<Option<Bytes>>,
     pub(crate) effect: Effect,
+    /// This node has run the command, and has thereby counted its errors for INFO errorstats.
+    pub(crate) has_counted_errors: bool,
     /// Set for EXEC.
     pub(crate) transaction: Option<Box<QueuedTransaction>>,
 }
@@ -91,7 +93,7 @@ impl ForwardQueue {
     pub fn push(&mut self, spec: &'static Spec, plan: Plan, effect: Effect) {
         self.bytes += plan.parts.iter().map(|part| part.raw.len()).sum::<usize>();
         let replies = vec![None; plan.parts.len()];
-        self.items.push(QueuedForward { spec, plan, replies, effect, transaction: None });
+        self.items.push(QueuedForward { spec, plan, replies, effect, has_counted_errors: false, transaction: None });
     }
 
     /// Queues a transaction. If it has watched keys or SELECT, nothing else may be queued with it.
@@ -158,14 +160,20 @@ impl ForwardQueue {
 }
 
 impl QueuedForward {
-    /// Whether the command has a reply even if a shard is unavailable: INFO with other sections than Keyspace.
-    pub(crate) fn works_without_shards(&self) -> bool {
+    /// Whether the command tells operators about an outage, so that it has a reply even if a shard is unavailable:
+    /// SLOWLOG, COMMANDLOG, and INFO with other sections than Keyspace.
+    pub(crate) fn is_for_monitoring(&self) -> bool {
         matches!(&self.plan.merge, Merge::Info(local) if local.has_other_sections())
+            || matches!(self.spec.handler, Handler::Node(NodeCommand::Observe(_)))
     }
 
-    /// Whether the command must not wait long for a shard, because it tells operators about an outage.
-    pub(crate) fn is_for_monitoring(&self) -> bool {
-        self.works_without_shards() || matches!(self.spec.handler, Handler::Node(NodeCommand::Observe(_)))
+    /// Completes a command for monitoring without the shards that have no master.
+    pub(crate) fn omit_unavailable_shards(&mut self) {
+        match self.plan.merge {
+            Merge::Info(_) => self.replies.clear(),
+            Merge::CommandLog { .. } => self.replies.retain(Option::is_some),
+            _ => self.replies = vec![Some(Bytes::from_static(b"+OK\r\n"))],
+        }
     }
 
     pub(crate) fn is_answered(&self) -> bool {

@@ -193,6 +193,7 @@ impl Forwarder {
                 for position in positions {
                     let end = skip_value(&array, start).expect("each command has a reply");
                     items[position].replies[0] = Some(array.slice(std::mem::replace(&mut start, end)..end));
+                    items[position].has_counted_errors = true;
                 }
                 return;
             }
