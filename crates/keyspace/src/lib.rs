@@ -99,7 +99,7 @@ pub use text::float::{Extended, Parsed, format_digits, format_double, parse_doub
 pub use text::glob::matches_glob;
 pub use text::integer::{Digits, INTEGER_BYTES_MAX, format_integer, parse_integer, parse_memory};
 pub use values::big_string::BigString;
-pub use values::bits::{BitField, BitOperation, Overflow, combine_bits};
+pub use values::bits::{BitField, BitFieldWrites, BitOperation, Overflow, combine_bits};
 pub use values::collection::{Collection, CollectionValue, StoredOutOfLine, Value, ValueType};
 pub use values::geo::{Found, Position, Search, Shape};
 pub use values::hash::{HashValue, LiveHash, Pair, PairPicker, Timed};

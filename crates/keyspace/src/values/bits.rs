@@ -14,7 +14,7 @@ mod field;
 use std::ops::Range;
 
 pub use combine::{BitOperation, combine_bits};
-pub use field::{BitField, Overflow};
+pub use field::{BitField, BitFieldWrites, Overflow};
 
 use crate::changes::events::EventClass;
 use crate::context::Context;

@@ -1,6 +1,6 @@
 //! BITFIELD and BITFIELD_RO.
 
-use keyspace::{BitField, Context, EventClass, Keyspace, Overflow, STRING_BYTES_MAX, parse_integer};
+use keyspace::{BitField, BitFieldWrites, Context, EventClass, Keyspace, Overflow, STRING_BYTES_MAX, parse_integer};
 use module_api::GrowthRule;
 use resp::{Arguments, Reply};
 
@@ -111,9 +111,11 @@ pub(super) fn bitfield(
         None => return context.reading(|| read_all(keyspace, context, key, &operations, reply)),
     };
     let mut is_changed = false;
+    let string = keyspace.string(context, key)?;
+    let mut writes = BitFieldWrites::default();
     reply.array(operations.len());
     for Operation { field, action } in operations {
-        let old = field.read(keyspace.string(context, key)?);
+        let old = writes.read(field, string);
         let (new, overflow) = match action {
             Action::Get => {
                 reply.integer(old);
@@ -130,12 +132,13 @@ pub(super) fn bitfield(
         match field.fit(new, overflow) {
             Some(new) => {
                 is_changed |= grows || new != old;
-                keyspace.set_bit_field(context, key, field, new)?;
+                writes.write(field, string, new);
                 reply.integer(if matches!(action, Action::Set(..)) { old } else { new });
             }
             None => reply.null(),
         }
     }
+    keyspace.write_bit_fields(context, key, &writes)?;
     if is_changed {
         keyspace.notify(context, EventClass::String, "setbit", key);
     }

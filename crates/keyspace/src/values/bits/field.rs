@@ -5,10 +5,13 @@
 //!                       number          9  87654321  0          the highest bit first
 //! ```
 
+use std::collections::BTreeMap;
+
 use super::BYTE_BITS;
 use crate::context::Context;
 use crate::error::DataError;
-use crate::keyspace::Keyspace;
+use crate::keyspace::{Found, Keyspace};
+use crate::values::big_string::BigString;
 use crate::values::strings::StringRef;
 
 /// A number of 64 bits that begins within a byte occupies at most this many bytes.
@@ -97,24 +100,59 @@ impl BitField {
     }
 }
 
-impl Keyspace {
-    /// Writes a number, which must fit, into a field of the string at a key. The string must be long enough: see
-    /// [`Keyspace::grow_string`]. Writing the current number is not a change.
-    pub fn set_bit_field(
-        &mut self,
-        context: &Context,
-        key: &[u8],
-        field: BitField,
-        number: i64,
-    ) -> Result<(), DataError> {
-        let window = field.window(self.string(context, key)?);
+/// The writes of one BITFIELD. They are gathered, so that its key is looked up once however many fields it writes.
+#[derive(Default)]
+pub struct BitFieldWrites {
+    /// The new bytes, by their offsets.
+    bytes: BTreeMap<usize, u8>,
+}
+
+impl BitFieldWrites {
+    /// Reads the number that the field has in `string` after the writes so far.
+    pub fn read(&self, field: BitField, string: Option<StringRef<'_>>) -> i64 {
+        field.extend(field.bits_of(self.window(field, string)))
+    }
+
+    /// Writes a number, which must fit, into a field of `string`. Writing the current number is not a change.
+    pub fn write(&mut self, field: BitField, string: Option<StringRef<'_>>, number: i64) {
+        let window = self.window(field, string);
         let bits = u128::from(number.cast_unsigned()) & field.mask();
         let changed = window & !(field.mask() << field.shift()) | bits << field.shift();
         if changed != window {
-            let start = field.offset / BYTE_BITS;
-            let bytes = changed.to_be_bytes();
-            let bytes = &bytes[size_of::<u128>() - WINDOW_BYTES..][..field.end_bytes() - start];
-            self.set_range(context, key, start, bytes)?;
+            let bytes = changed.to_be_bytes().into_iter().skip(size_of::<u128>() - WINDOW_BYTES);
+            self.bytes.extend((field.offset / BYTE_BITS..field.end_bytes()).zip(bytes));
+        }
+    }
+
+    fn window(&self, field: BitField, string: Option<StringRef<'_>>) -> u128 {
+        let start = field.offset / BYTE_BITS;
+        let mut window = field.window(string).to_be_bytes();
+        for (offset, byte) in self.bytes.range(start..start + WINDOW_BYTES) {
+            window[size_of::<u128>() - WINDOW_BYTES + offset - start] = *byte;
+        }
+        u128::from_be_bytes(window)
+    }
+}
+
+impl Keyspace {
+    /// Applies writes to the string at a key. The string must be long enough: see [`Keyspace::grow_string`].
+    pub fn write_bit_fields(
+        &mut self,
+        context: &Context,
+        key: &[u8],
+        writes: &BitFieldWrites,
+    ) -> Result<(), DataError> {
+        if writes.bytes.is_empty() {
+            return Ok(());
+        }
+        let location = self.locate_for_write(context, key);
+        if let Some(StringRef::Inline(old, _)) = self.find(location, key).map(Found::string).transpose()? {
+            let mut new = old.to_vec();
+            writes.bytes.iter().for_each(|(offset, byte)| new[*offset] = *byte);
+            self.write_at(location, key, 0, &new)?;
+        } else {
+            let mut big = self.edit_at::<BigString>(location, key)?;
+            writes.bytes.iter().for_each(|(offset, byte)| big.write(*offset, &[*byte]));
         }
         Ok(())
     }

@@ -117,7 +117,10 @@ fn writes_what_it_reads() {
         };
         let number = field.fit(i128::from(random.bits().cast_signed()), Overflow::Wrap).unwrap();
         keyspace.grow_string(&context, b"k", field.end_bytes()).unwrap();
-        keyspace.set_bit_field(&context, b"k", field, number).unwrap();
+        let (mut writes, string) = (BitFieldWrites::default(), keyspace.string(&context, b"k").unwrap());
+        writes.write(field, string, number);
+        assert_eq!(writes.read(field, string), number);
+        keyspace.write_bit_fields(&context, b"k", &writes).unwrap();
         model.resize(model.len().max(field.end_bytes()), 0);
         for place in 0..field.width {
             let at = field.offset + place as usize;
