@@ -69,7 +69,7 @@ fn migrate_slot(nodes: &Nodes, key: &str, target: usize) {
 }
 
 /// Three voters without a cluster, each with a proxy port.
-fn trio() -> Trio {
+pub(crate) fn trio() -> Trio {
     trio_of(crate::harness::server::CAIRN)
 }
 

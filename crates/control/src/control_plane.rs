@@ -233,9 +233,9 @@ impl ControlPlane {
         self.process.lifecycle.becomes_ready().await
     }
 
-    /// Waits until the node has fetched the users that have changed while it was down, or has failed.
-    pub async fn await_missed_users(&self) {
-        self.process.lifecycle.await_missed_users().await;
+    /// Waits until the node has fetched the users and settings that have changed while it was down, or has failed.
+    pub async fn await_missed_changes(&self) {
+        self.process.lifecycle.await_missed_changes().await;
     }
 
     /// Waits for a fatal failure of the node.

@@ -39,24 +39,24 @@ impl fmt::Display for Failure {
     }
 }
 
-/// The events of a node that tasks can wait for: it has fetched the users that it has missed, it becomes ready for clients,
+/// The events of a node that tasks can wait for: it has fetched the changes that it has missed, it becomes ready for clients,
 /// and it fails. Each happens at most once.
 #[derive(Default)]
 pub(crate) struct Lifecycle {
-    has_fetched_users: watch::Sender<bool>,
+    has_fetched_changes: watch::Sender<bool>,
     is_loaded: watch::Sender<bool>,
     failure: watch::Sender<Option<Failure>>,
 }
 
 impl Lifecycle {
-    /// Records that the node has asked the other nodes for the users, or has nobody to ask.
-    pub(crate) fn set_fetched_users(&self) {
-        self.has_fetched_users.send_replace(true);
+    /// Records that the node has asked the other nodes for the changes that it has missed, or has nobody to ask.
+    pub(crate) fn set_fetched_changes(&self) {
+        self.has_fetched_changes.send_replace(true);
     }
 
-    /// Waits for [`Self::set_fetched_users`] or a failure.
-    pub(crate) async fn await_missed_users(&self) {
-        let mut has_fetched = self.has_fetched_users.subscribe();
+    /// Waits for [`Self::set_fetched_changes`] or a failure.
+    pub(crate) async fn await_missed_changes(&self) {
+        let mut has_fetched = self.has_fetched_changes.subscribe();
         tokio::select! {
             biased;
             _ = has_fetched.wait_for(|has_fetched| *has_fetched) => (),

@@ -4,7 +4,7 @@
 pub(crate) mod applied_settings;
 pub(crate) mod feed;
 pub(crate) mod functions;
-pub(crate) mod missed_users;
+pub(crate) mod missed_changes;
 pub(crate) mod modules;
 pub(crate) mod read_barrier;
 pub(crate) mod settings;

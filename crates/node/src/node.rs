@@ -139,10 +139,10 @@ impl Node {
         self.control.becomes_ready().await
     }
 
-    /// Waits until a node with a data directory has fetched the users that have changed while it was down. Accept no
-    /// client before.
-    pub async fn await_missed_users(&self) {
-        self.control.await_missed_users().await;
+    /// Waits until a node with a data directory has fetched the users and settings that have changed while it was
+    /// down. Accept no client before.
+    pub async fn await_missed_changes(&self) {
+        self.control.await_missed_changes().await;
     }
 
     /// Waits for a failure that the node cannot survive.

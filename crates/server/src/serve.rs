@@ -229,7 +229,7 @@ async fn start_node(
     // Hold back clients until it is known whether there are RDB or AOF files to load.
     node.loading().hold();
     discarded_ms.into_iter().for_each(|time_ms| node.record_discarded_data(time_ms));
-    node.await_missed_users().await;
+    node.await_missed_changes().await;
     Ok(Started { node, store: Some(store), left_at })
 }
 

@@ -27,9 +27,9 @@ pub mod request {
         /// What has your replica found in a comparison of the replicas?
         #[prost(message, tag = "5")]
         Check(super::CheckRequest),
-        /// I have just started. Do you have newer ACL users than I?
+        /// I have just started. Which changes of the ACL users and the shared settings may I have missed?
         #[prost(message, tag = "6")]
-        NewerUsers(super::UsersRequest),
+        MissedChanges(super::MissedChangesRequest),
     }
 }
 /// The answer to a Request, unless it is a refusal or a number: those have the encoding of version 0.3.0.
@@ -60,7 +60,7 @@ pub mod answer {
         #[prost(message, tag = "7")]
         KeyDigests(super::KeyDigests),
         #[prost(message, tag = "8")]
-        Users(super::Users),
+        MissedChanges(super::MissedChanges),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -113,12 +113,29 @@ pub mod check_request {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct UsersRequest {
-    /// The group that stores the users.
+pub struct MissedChangesRequest {
+    /// The metadata group or, without a cluster, the only shard.
     #[prost(bytes = "vec", tag = "1")]
     pub group: ::prost::alloc::vec::Vec<u8>,
-    /// The version of the sender's users.
     #[prost(uint64, tag = "2")]
+    pub users_version: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MissedChanges {
+    /// Only if they are newer than those of the request.
+    #[prost(message, optional, tag = "1")]
+    pub users: ::core::option::Option<Users>,
+    #[prost(message, repeated, tag = "2")]
+    pub settings: ::prost::alloc::vec::Vec<SharedValue>,
+}
+/// The value of a directive that was set for all nodes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SharedValue {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
     pub version: u64,
 }
 /// The ACL users in their stored form.

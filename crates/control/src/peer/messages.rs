@@ -131,8 +131,8 @@ pub(crate) enum Request {
     Membership { group: GroupId, index: u64 },
     /// A question about the check with this id, which needs this version of the digest; see check.rs.
     Check { group: GroupId, id: u64, version: u8, query: shard::CheckQuery },
-    /// Do you have newer ACL users of this group than this version? Nodes up to version 0.3.0 refuse the request.
-    NewerUsers { group: GroupId, version: u64 },
+    /// Which users and shared settings of this group may I have missed? Nodes up to version 0.3.0 refuse the request.
+    MissedChanges { group: GroupId, users_version: u64 },
 }
 
 /// The nodes that have failed, according to the leader of the metadata group. All other nodes count as alive.
@@ -195,8 +195,8 @@ pub(crate) enum Answer {
     SecondMaster { address: String, serves: bool },
     /// For [`Request::Health`].
     Health { capacity_bytes: u64, data_bytes: u64, report: shard::VoterReport },
-    /// For [`Request::NewerUsers`]: the users in their stored form.
-    Users { version: u64, stored: Vec<u8> },
+    /// For [`Request::MissedChanges`]. The users, if they are newer, have their version and their stored form.
+    MissedChanges { users: Option<(u64, Vec<u8>)>, settings: Vec<config::SharedValue> },
 }
 
 /// The state of a node's replica, as reported to a quarantined replica.

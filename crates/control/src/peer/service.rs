@@ -20,7 +20,7 @@ use crate::peer::announced;
 use crate::peer::messages::{Answer, Identity, MARK, Request};
 use crate::propagation::feed::keep_feed_alive_for_peer;
 use crate::propagation::functions::functions_version;
-use crate::propagation::missed_users;
+use crate::propagation::missed_changes;
 use crate::propagation::modules::oldest_modules_version;
 use crate::propagation::settings::propose_settings_of_peer;
 use crate::propagation::shared_settings::coordinator;
@@ -197,7 +197,9 @@ impl Peers {
                 answer_check(&self.node, group, id, &query)
             }
             Some(Request::Check { .. }) => Answer::Refused("its version computes other digests".to_owned()),
-            Some(Request::NewerUsers { group, version }) => missed_users::answer(&self.node, group, version),
+            Some(Request::MissedChanges { group, users_version }) => {
+                missed_changes::answer(&self.node, group, users_version)
+            }
             Some(Request::FreeMemory) => health::free_memory(&self.node),
             Some(Request::SecondMaster { group, sender, leads }) => {
                 second_master::answer(&self.node, group, sender, leads)

@@ -11,7 +11,7 @@ use crate::cluster::stored_topology;
 use crate::control_plane::ControlPlane;
 use crate::identity::single_process;
 use crate::peer::addresses::PeerTransport;
-use crate::propagation::missed_users;
+use crate::propagation::missed_changes;
 
 /// Runs a node of a cluster, until it stops.
 pub(crate) async fn run(node: Arc<ControlPlane>, log_store: DynLogStore, transport: PeerTransport) -> io::Result<()> {
@@ -21,7 +21,7 @@ pub(crate) async fn run(node: Arc<ControlPlane>, log_store: DynLogStore, transpo
     match &manifest.meta {
         None if !manifest.shards.is_empty() => return Err(not_a_cluster()),
         None => {
-            node.process.lifecycle.set_fetched_users();
+            node.process.lifecycle.set_fetched_changes();
             held::bootstrap(&reconciler).await?;
         }
         Some(meta) => {
@@ -34,8 +34,8 @@ pub(crate) async fn run(node: Arc<ControlPlane>, log_store: DynLogStore, transpo
             single_process::check_for_duplicate(node).await.map_err(io::Error::other)?;
             let mut others = reconciler.cluster().addresses.all();
             others.retain(|other| other.node != node.id());
-            missed_users::fetch(node, meta.group, &others).await;
-            node.process.lifecycle.set_fetched_users();
+            missed_changes::fetch(node, meta.group, &others).await;
+            node.process.lifecycle.set_fetched_changes();
             superseded::check(&reconciler).await?;
             held::open_held(&reconciler).await?;
         }

@@ -27,7 +27,7 @@ use crate::control_plane::ControlPlane;
 use crate::peer::addresses::{PeerTransport, any_node_at};
 use crate::peer::messages::{Answer, Identity, Request};
 use crate::peer::request::ask;
-use crate::propagation::missed_users;
+use crate::propagation::missed_changes;
 use crate::quarantine::decision::{self, QuarantineDecision};
 use crate::quarantine::outdated_sole_voter;
 use crate::single_shard::initial_members::InitialMembers;
@@ -69,9 +69,9 @@ pub(crate) async fn open_group(
         let mut unknown = listed.as_ref().map(InitialMembers::others).unwrap_or_default();
         unknown.retain(|listed| addresses.iter().all(|other| other.address != listed.address));
         addresses.extend(unknown);
-        missed_users::fetch(node, identity.group, &addresses).await;
+        missed_changes::fetch(node, identity.group, &addresses).await;
     }
-    node.process.lifecycle.set_fetched_users();
+    node.process.lifecycle.set_fetched_changes();
     let mut identity = match (known, &listed) {
         (Some(identity), _) => {
             if !settings.initial_members.is_empty() {

@@ -81,7 +81,7 @@ impl Request {
             | Self::FreeMemory
             | Self::SecondMaster { .. }
             | Self::Membership { .. }
-            | Self::NewerUsers { .. }
+            | Self::MissedChanges { .. }
             | Self::Check { .. } => {
                 out.with_bytes(PROTO, &self.to_proto());
             }
@@ -176,7 +176,7 @@ impl Answer {
             Self::Configured(outcome) => out.with_bytes(41, outcome),
             Self::Profile(profile) => out.profile(profile),
             Self::Recoveries(known) => out.recoveries(known),
-            Self::Health { .. } | Self::Check(_) | Self::SecondMaster { .. } | Self::Users { .. } => {
+            Self::Health { .. } | Self::Check(_) | Self::SecondMaster { .. } | Self::MissedChanges { .. } => {
                 out.with_bytes(PROTO, &self.to_proto())
             }
             Self::NotNow => out.with_text(2, ""),

@@ -1,6 +1,7 @@
 //! Converts requests and answers to and from the messages of `peer.proto`.
 
 use bytes::Bytes;
+use config::SharedValue;
 use prost::Message as _;
 use raft::GroupId;
 use shard::{CheckProgress, CheckQuery, CheckReply, KeyDigest, VoterReport};
@@ -24,8 +25,8 @@ impl Request {
             Self::Membership { group, index } => {
                 Kind::Membership(proto::MembershipRequest { group: bytes(group), index })
             }
-            Self::NewerUsers { group, version } => {
-                Kind::NewerUsers(proto::UsersRequest { group: bytes(group), version })
+            Self::MissedChanges { group, users_version } => {
+                Kind::MissedChanges(proto::MissedChangesRequest { group: bytes(group), users_version })
             }
             Self::Check { group, id, version, query } => {
                 let query = Some(match query {
@@ -54,8 +55,8 @@ impl Request {
             Kind::Membership(proto::MembershipRequest { group, index }) => {
                 Self::Membership { group: id_of(group)?, index }
             }
-            Kind::NewerUsers(proto::UsersRequest { group, version }) => {
-                Self::NewerUsers { group: id_of(group)?, version }
+            Kind::MissedChanges(proto::MissedChangesRequest { group, users_version }) => {
+                Self::MissedChanges { group: id_of(group)?, users_version }
             }
             Kind::Check(proto::CheckRequest { group, id, version, query }) => {
                 let query = match query? {
@@ -83,7 +84,13 @@ impl Answer {
                     unreached_count: unreached_count.into(),
                 })
             }
-            Self::Users { version, stored } => Kind::Users(proto::Users { version, stored }),
+            Self::MissedChanges { users, settings } => {
+                let setting = |SharedValue { name, value, version }| proto::SharedValue { name, value, version };
+                Kind::MissedChanges(proto::MissedChanges {
+                    users: users.map(|(version, stored)| proto::Users { version, stored }),
+                    settings: settings.into_iter().map(setting).collect(),
+                })
+            }
             Self::SecondMaster { address, serves } => Kind::SecondMaster(proto::SecondMaster { address, serves }),
             Self::Check(CheckReply::Running(CheckProgress { done_keys, total_keys, steps })) => {
                 Kind::CheckRunning(proto::CheckProgress { done_keys, total_keys, steps })
@@ -109,7 +116,13 @@ impl Answer {
                 Self::Health { capacity_bytes, data_bytes, report }
             }
             Kind::SecondMaster(proto::SecondMaster { address, serves }) => Self::SecondMaster { address, serves },
-            Kind::Users(proto::Users { version, stored }) => Self::Users { version, stored },
+            Kind::MissedChanges(proto::MissedChanges { users, settings }) => {
+                let setting = |proto::SharedValue { name, value, version }| SharedValue { name, value, version };
+                Self::MissedChanges {
+                    users: users.map(|users| (users.version, users.stored)),
+                    settings: settings.into_iter().map(setting).collect(),
+                }
+            }
             Kind::CheckRunning(proto::CheckProgress { done_keys, total_keys, steps }) => {
                 Self::Check(CheckReply::Running(CheckProgress { done_keys, total_keys, steps }))
             }

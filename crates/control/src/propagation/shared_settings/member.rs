@@ -129,8 +129,16 @@ pub(crate) async fn keep_sending(node: Arc<ControlPlane>, transport: PeerTranspo
     }
 }
 
-fn adopt(node: &ControlPlane, call: &Call) -> Vec<SharedValue> {
-    let adopted = node.config.adopt_shared_values(call.cluster.0, &call.values);
+/// Takes over the newer values, apart from the settings of a shard. Those need its log, which may not be open yet.
+pub(crate) fn adopt_node_settings(node: &ControlPlane, cluster: GroupId, mut values: Vec<SharedValue>) {
+    values.retain(|shared| of_shard(std::slice::from_ref(shared)).is_empty());
+    if !values.is_empty() {
+        adopt(node, cluster, &values);
+    }
+}
+
+fn adopt(node: &ControlPlane, cluster: GroupId, values: &[SharedValue]) -> Vec<SharedValue> {
+    let adopted = node.config.adopt_shared_values(cluster.0, values);
     if !adopted.is_empty() {
         node.propagation.shared_settings.adopted.notify_one();
         // `notify-keyspace-events` may have changed.
@@ -140,7 +148,7 @@ fn adopt(node: &ControlPlane, call: &Call) -> Vec<SharedValue> {
 }
 
 fn catch_up(node: &ControlPlane, call: &Call) {
-    let adopted = adopt(node, call);
+    let adopted = adopt(node, call.cluster, &call.values);
     // In a cluster, the node may have brought a new shard, or have proposed the settings of its file as a new leader.
     if node.cluster().is_some() {
         // Any other shard may have got a newer value on the normal port.
@@ -154,7 +162,7 @@ fn catch_up(node: &ControlPlane, call: &Call) {
 /// Applies CONFIG SET. Returns the shards that this node leads, and whose logs have the settings.
 async fn set(node: &ControlPlane, call: &Call) -> Result<Vec<GroupId>, NotDone> {
     plan(node, &call.values)?;
-    adopt(node, call);
+    adopt(node, call.cluster, &call.values);
     // Use the newest values, because a later CONFIG SET may have overtaken this one.
     let newest = || {
         let mut values = node.config.shared_values(call.cluster.0);
