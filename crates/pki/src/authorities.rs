@@ -95,6 +95,21 @@ impl Authorities {
         })
     }
 
+    /// Whether a revocation list has a certificate of this chain, or a listed CA with the name of an issuer above it.
+    pub fn revokes(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let is_revoked = |der: &CertificateDer<'_>| self.revocations.contains(der);
+        let fields = chain.iter().filter_map(|der| Fields::parse_leniently(der));
+        let mut issuers: Vec<&[u8]> = fields.map(|Fields { basic: [_, _, issuer, ..], .. }| issuer.value()).collect();
+        for _ in 0..=LISTED_DEPTH_MAX {
+            let above = self.anchors.iter().zip(&self.listed).filter(|(anchor, _)| issuers.contains(&&*anchor.subject));
+            if above.clone().any(|(_, listed)| is_revoked(&listed.der)) {
+                return true;
+            }
+            issuers = above.filter_map(|(_, listed)| listed.issuer.as_deref()).collect();
+        }
+        chain.iter().any(is_revoked)
+    }
+
     /// Verifies the chain of a certificate, and that all its certificates allow the purpose.
     pub(crate) fn verify(
         &self,

@@ -6,16 +6,17 @@
 //!                          └─ reloaded on CONFIG SET, SIGHUP, or a changed file (files.rs)
 //! ```
 //! New connections use the newest certificates and keys (`TlsMaterial`). Existing connections keep those that they
-//! began with, so a change closes no connection. If the new files are invalid, the earlier material stays in use.
+//! began with, so a change closes only the links to revoked nodes (revocable.rs). If the new files are invalid, the earlier material stays in use.
 
 mod clients;
 mod files;
 mod material;
 mod peers;
 mod reasons;
+mod revocable;
 
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 use anyhow::anyhow;
@@ -54,6 +55,8 @@ struct Shared {
     config: Config,
     /// The current certificates and rustls configurations; `None` if this node has no certificate.
     material: RwLock<Option<Arc<TlsMaterial>>>,
+    /// Increases after each change of `material`.
+    material_version: AtomicU64,
     /// The certificates that were loaded to validate a CONFIG SET, with their directives. They are kept until the
     /// change is applied.
     prepared: Mutex<Option<(config::Tls, Option<Arc<TlsMaterial>>)>>,
@@ -112,6 +115,7 @@ impl Tls {
         let shared = Shared {
             config: config.clone(),
             material: RwLock::new(material),
+            material_version: AtomicU64::new(1),
             prepared: Mutex::default(),
             current: Mutex::new(AppliedDirectives::of(&settings)),
             opened: Mutex::default(),
@@ -132,6 +136,10 @@ impl Tls {
         self.shared.material.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    fn material_version(&self) -> u64 {
+        self.shared.material_version.load(Ordering::Acquire)
+    }
+
     /// The rustls configuration for connections to other servers; `None` without a certificate or without trusted CAs.
     pub(crate) fn outgoing(&self) -> Option<Arc<rustls::ClientConfig>> {
         self.material()?.outgoing.clone()
@@ -147,6 +155,7 @@ impl Tls {
             self.shared.has_trusted_itself.store(true, Ordering::Relaxed);
         }
         *self.shared.material.write().unwrap_or_else(PoisonError::into_inner) = material;
+        self.shared.material_version.fetch_add(1, Ordering::Release);
         if self.has_lost_trust() {
             tracing::error!(
                 "new links to other nodes will fail: no trusted CA vouches for the certificate of tls-cert-file"

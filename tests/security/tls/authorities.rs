@@ -5,19 +5,53 @@ use std::process::Command;
 
 use super::{Authority, open_tls};
 use crate::backup::tool::Tool;
-use crate::harness::server::CAIRN;
-use crate::harness::{Value, outside_program, wait_for};
+use crate::harness::nodes::address;
+use crate::harness::server::{CAIRN, answers, free_port};
+use crate::harness::{Directory, Server, Value, outside_program, wait_for};
+
+/// Sets up `openssl ca`, and returns a function that runs it.
+fn revoking_ca(authority: &Authority) -> impl Fn(&[&str]) {
+    fs::write(authority.path("ca.cnf"), "[ca]\ndefault_ca=x\n[x]\ndatabase=index\ndefault_md=sha256\n").unwrap();
+    fs::write(authority.path("index"), "").unwrap();
+    |arguments| {
+        authority.openssl(&[&["ca", "-config", "ca.cnf", "-cert", "ca.crt", "-keyfile", "ca.key"], arguments].concat());
+    }
+}
+
+#[test]
+#[ignore = "needs OpenSSL"]
+fn a_node_closes_its_links_to_a_revoked_sidecar() {
+    let authority = Authority::new();
+    authority.sign("other", "other", &[]);
+    let [certificate, key, ca] = ["server.crt", "server.key", "ca.crt"].map(|file| authority.path(file));
+    let port = free_port();
+    let flags = format!(
+        "--tls-cluster yes --tls-ca-cert-file {ca} --tls-cert-file {certificate} --tls-key-file {key} --initial-members {}",
+        address(port)
+    );
+    let server = Server::launch(CAIRN, port, Directory::new(), flags.split(' ').map(str::to_owned).collect());
+    wait_for("a server", || answers(port).then_some(()));
+    let [certificate, key, ca] = ["other.crt", "other.key", "ca.crt"].map(|file| authority.path(file));
+    let tls =
+        ["--tls-cluster", "yes", "--tls-cert-file", &certificate, "--tls-key-file", &key, "--tls-ca-cert-file", &ca];
+    let sidecar =
+        Server::start(&[&tls[..], &["--proxy-timeout", "1000", "--proxy-for", &address(server.port)]].concat());
+    let mut client = sidecar.client();
+    wait_for("a write", || (client.run("SET key 1") == Value::ok()).then_some(()));
+    let ca = revoking_ca(&authority);
+    ca(&["-revoke", "other.crt"]);
+    ca(&["-gencrl", "-crldays", "1", "-out", "ca.crl"]);
+    assert_eq!(server.client().run(&format!("CONFIG SET tls-crl-file {}", authority.path("ca.crl"))), Value::ok());
+    assert!(client.run("SET key 2").is_error(""));
+    assert_eq!(server.client().run("GET key").text(), "1");
+}
 
 #[test]
 #[ignore = "needs OpenSSL and redis-cli"]
 fn a_client_is_refused_once_the_revocation_list_has_its_certificate() {
     let authority = Authority::new();
     authority.sign("other", "other", &[]);
-    fs::write(authority.path("ca.cnf"), "[ca]\ndefault_ca=x\n[x]\ndatabase=index\ndefault_md=sha256\n").unwrap();
-    fs::write(authority.path("index"), "").unwrap();
-    let ca = |arguments: &[&str]| {
-        authority.openssl(&[&["ca", "-config", "ca.cnf", "-cert", "ca.crt", "-keyfile", "ca.key"], arguments].concat());
-    };
+    let ca = revoking_ca(&authority);
     let publish = || ca(&["-gencrl", "-crldays", "1", "-out", "ca.crl"]);
     publish();
     let mut server = authority.server_with(&["--tls-crl-file", &authority.path("ca.crl")]);

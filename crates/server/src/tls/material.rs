@@ -42,6 +42,8 @@ pub(crate) struct TlsMaterial {
     /// For connections of clients.
     pub(super) clients: Arc<ServerConfig>,
     client_verifier: Arc<dyn ClientCertVerifier>,
+    /// The trusted CAs and the revocation lists.
+    pub(super) roots: Arc<Authorities>,
     /// For connections between nodes; `None` without a trusted CA.
     pub(super) peers: Option<Peers>,
     /// For connections to other servers; `None` without a trusted CA.
@@ -190,6 +192,7 @@ impl TlsMaterial {
         Ok(Self {
             clients: Arc::new(clients),
             client_verifier,
+            roots,
             peers,
             outgoing,
             own,

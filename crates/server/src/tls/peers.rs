@@ -4,16 +4,19 @@
 //! some time, and accepts TLS connections as soon as it has certificates. `tls-cluster yes` refuses connections without
 //! TLS.
 
+use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use node::config::Settings;
 use raft::Clock as _;
 use rpc::{Access, AccessRules, Encrypted, Encrypting, Encryption};
+use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::reasons::{Explained, explained};
+use super::revocable::Revocable;
 use super::{Tls, lock, server_name};
 use crate::process::clock::SystemClock;
 
@@ -87,27 +90,30 @@ impl Tls {
 
 impl Encryption for Tls {
     fn dial(&self, stream: TcpStream, host: &str) -> Encrypting {
-        let (material, name) = (self.material(), server_name(host));
-        Box::pin(async move {
-            let peers =
-                material.as_ref().and_then(|material| material.peers.as_ref()).ok_or(std::io::ErrorKind::NotFound)?;
-            let stream = TlsConnector::from(Arc::clone(&peers.dial)).connect(name, stream).await.map_err(explained)?;
-            let channel = stream.get_ref().1.export_keying_material([0; 32], CHANNEL, None);
-            let channel = channel.map_err(std::io::Error::other)?;
-            Ok(Encrypted { stream: Box::new(Explained(stream)), channel })
-        })
+        Box::pin(self.clone().encrypt(stream, Some(server_name(host))))
     }
 
     fn accept(&self, stream: TcpStream) -> Encrypting {
+        Box::pin(self.clone().encrypt(stream, None))
+    }
+}
+
+impl Tls {
+    /// Runs the handshake with another node. `dialed` is its name if this node has opened the connection.
+    async fn encrypt(self, stream: TcpStream, dialed: Option<ServerName<'static>>) -> io::Result<Encrypted> {
+        let version = self.material_version();
         let material = self.material();
-        Box::pin(async move {
-            let peers =
-                material.as_ref().and_then(|material| material.peers.as_ref()).ok_or(std::io::ErrorKind::NotFound)?;
+        let peers = material.as_ref().and_then(|material| material.peers.as_ref()).ok_or(io::ErrorKind::NotFound)?;
+        let (channel, stream) = if let Some(name) = dialed {
+            let stream = TlsConnector::from(Arc::clone(&peers.dial)).connect(name, stream).await.map_err(explained)?;
+            (stream.get_ref().1.export_keying_material([0; 32], CHANNEL, None), TlsStream::from(stream))
+        } else {
             let stream = TlsAcceptor::from(Arc::clone(&peers.accept)).accept(stream).await.map_err(explained)?;
-            let channel = stream.get_ref().1.export_keying_material([0; 32], CHANNEL, None);
-            let channel = channel.map_err(std::io::Error::other)?;
-            Ok(Encrypted { stream: Box::new(Explained(stream)), channel })
-        })
+            (stream.get_ref().1.export_keying_material([0; 32], CHANNEL, None), TlsStream::from(stream))
+        };
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+        let stream = Box::new(Revocable::new(Explained(stream), self, chain, version));
+        Ok(Encrypted { stream, channel: channel.map_err(io::Error::other)? })
     }
 }
 
