@@ -298,3 +298,18 @@ fn each_shard_of_a_cluster_is_a_master() {
     let name = crate::harness::Client::connect(port).run("SENTINEL MASTERS").elements()[0].elements()[1].text();
     assert!(shards.contains(&format!("{:?}", Value::bulk(&name))), "{name} in {shards}");
 }
+
+#[test]
+fn dead_masters_are_down_also_for_a_cluster_without_its_majority() {
+    let sentinel_port = format!("sentinel-port {}", crate::harness::nodes::FREE_PORT);
+    let mut nodes = Nodes::create_with(3, 0, &[&sentinel_port]);
+    let port = nodes.client(0).run("CONFIG GET sentinel-port").elements()[1].text().parse().expect("a port");
+    assert_eq!(nodes.client(0).run("CONFIG SET cluster-node-timeout 3000"), Value::ok());
+    nodes.list[1..].iter_mut().for_each(Server::kill);
+    wait_for("two masters that are down", || {
+        let masters = crate::harness::Client::connect(port).run("SENTINEL MASTERS").elements();
+        let is_down = |master: &&Value| master.elements()[9].text().starts_with("s_down,");
+        let down: Vec<String> = masters.iter().filter(is_down).map(|master| master.elements()[5].text()).collect();
+        nodes.list[1..].iter().all(|dead| down.contains(&dead.port.to_string())).then_some(())
+    });
+}

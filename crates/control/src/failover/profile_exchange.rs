@@ -130,6 +130,12 @@ impl ControlPlane {
         Some(self.clock.monotonic_ns().saturating_sub(heard_ns) / 1_000_000)
     }
 
+    /// For how many ms a node has missed every request for its profile; 0 if it has answered the last one.
+    pub fn unanswered_ms(&self, node: NodeId) -> u64 {
+        let since_ns = self.failover.profiles.missed_since_ns(node);
+        since_ns.map_or(0, |since_ns| self.clock.monotonic_ns().saturating_sub(since_ns) / 1_000_000)
+    }
+
     /// Outside of a cluster: whether `leader` serves clients in `term`, or is about to. A leader with priority 0 serves
     /// only if its profile names that term.
     pub fn may_serve_in(&self, leader: &Member, term: u64) -> bool {

@@ -35,8 +35,8 @@ impl FailoverState {
 #[derive(Default)]
 pub(super) struct Profiles {
     known: Mutex<BTreeMap<NodeId, (Profile, u64)>>,
-    /// The nodes that have missed the last round, and how many rounds in a row.
-    missed: Mutex<BTreeMap<NodeId, u32>>,
+    /// The nodes that have missed the last round, how many rounds in a row, and the time of the first of those.
+    missed: Mutex<BTreeMap<NodeId, (u32, u64)>>,
 }
 
 impl Profiles {
@@ -47,8 +47,14 @@ impl Profiles {
         known.retain(|node, _| round.iter().any(|(asked, _)| asked == node));
         let mut missed = self.missed.lock();
         let silent = round.iter().filter(|(_, profile)| profile.is_none());
-        *missed =
-            silent.map(|(node, _)| (*node, missed.get(node).map_or(1, |rounds| rounds.saturating_add(1)))).collect();
+        *missed = silent
+            .map(|(node, _)| {
+                (
+                    *node,
+                    missed.get(node).map_or((1, now_ns), |(rounds, since_ns)| (rounds.saturating_add(1), *since_ns)),
+                )
+            })
+            .collect();
         known.extend(round.into_iter().filter_map(|(node, profile)| Some((node, (profile?, now_ns)))));
     }
 
@@ -61,12 +67,17 @@ impl Profiles {
         self.known.lock().get(&node).map_or(DEFAULT_PRIORITY, |(profile, _)| profile.priority)
     }
 
+    /// When a node has begun to miss the rounds; `None` unless it has missed the last one.
+    pub(super) fn missed_since_ns(&self, node: NodeId) -> Option<u64> {
+        self.missed.lock().get(&node).map(|(_, since_ns)| *since_ns)
+    }
+
     pub(super) fn unreached(&self) -> Vec<NodeId> {
         const MISSED_ROUNDS_MIN: u32 = 5;
         let known = self.known.lock();
         // After a restart, a node counts as reached only once it has answered.
         let is_unreached =
-            |(node, rounds): &(&NodeId, &u32)| **rounds >= MISSED_ROUNDS_MIN || !known.contains_key(node);
+            |(node, (rounds, _)): &(&NodeId, &(u32, u64))| *rounds >= MISSED_ROUNDS_MIN || !known.contains_key(node);
         self.missed.lock().iter().filter(is_unreached).map(|(node, _)| *node).collect()
     }
 

@@ -86,6 +86,7 @@ impl Service {
                 host: at.host,
                 port: at.port,
                 run_id: node.to_string(),
+                silent_ms: self.control.unanswered_ms(node),
                 is_disconnected: !control::has_answered(&self.control, node),
                 ..Instance::default()
             },
@@ -95,6 +96,7 @@ impl Service {
 
     fn masters_of(&self, view: &View) -> Vec<Master> {
         let (sentinels, rules) = (self.peer_sentinels(), self.rules());
+        let instance = |node: &ViewNode| self.instance(node, rules.down_after_ms);
         let master = |led: topology::ShardLeader| {
             let (at, replicas) = match led.node {
                 None => (Instance { is_down: true, ..Instance::default() }, Vec::new()),
@@ -105,9 +107,14 @@ impl Service {
                             is_disconnected: !control::has_answered(&self.control, raft::NodeId(node.id.0)),
                             ..instance(node)
                         },
-                        follows: node.is_member && node.mark == Mark::Live,
+                        follows: node.is_member
+                            && node.mark == Mark::Live
+                            && control::has_answered(&self.control, raft::NodeId(node.id.0)),
                         master: (master.endpoint.ip.clone(), master.endpoint.client_port()),
-                        offset: self.control.home().matched_index(raft::NodeId(node.id.0)),
+                        offset: self
+                            .control
+                            .replica_of_shard(led.shard)
+                            .map_or(0, |own| own.matched_index(raft::NodeId(node.id.0))),
                         priority: self.control.priority(raft::NodeId(node.id.0)),
                         is_announced: self.control.profile(raft::NodeId(node.id.0)).is_announced,
                     };
@@ -156,7 +163,8 @@ impl Service {
         let at = |member: &raft::Member, is_down| {
             let address = self.control.client_address(member);
             let (host, port) = (hostport::host(&address).to_owned(), hostport::port(&address).unwrap_or_default());
-            Instance { host, port, run_id: member.node.to_string(), is_down, ..Instance::default() }
+            let silent_ms = self.control.unanswered_ms(member.node);
+            Instance { host, port, run_id: member.node.to_string(), silent_ms, is_down, ..Instance::default() }
         };
         let master = leader.as_ref().map(|leader| at(leader, is_down)).unwrap_or_default();
         let others = status.voters.values().chain(status.learners.values()).filter(is_shown);
@@ -185,14 +193,17 @@ impl Service {
             rules,
         }
     }
-}
 
-fn instance(node: &ViewNode) -> Instance {
-    Instance {
-        host: node.endpoint.ip.clone(),
-        port: node.endpoint.client_port(),
-        run_id: node.id.to_string(),
-        is_down: node.mark == Mark::Failed,
-        ..Instance::default()
+    /// Without a majority the cluster marks no node as failed, so this node's own polls count too.
+    fn instance(&self, node: &ViewNode, down_after_ms: u64) -> Instance {
+        let silent_ms = self.control.unanswered_ms(raft::NodeId(node.id.0));
+        Instance {
+            host: node.endpoint.ip.clone(),
+            port: node.endpoint.client_port(),
+            run_id: node.id.to_string(),
+            silent_ms,
+            is_down: node.mark == Mark::Failed || self.control.is_cut_off() && silent_ms >= down_after_ms,
+            ..Instance::default()
+        }
     }
 }
