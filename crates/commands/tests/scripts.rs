@@ -98,6 +98,8 @@ fn a_json_write_in_an_entry_of_an_earlier_release_keeps_its_result() {
         ("JSON.DEL k $.a[-5]", r#"{"a":[8],"n":9223372036854775809}"#),
         ("JSON.DEL k '$.a[?(@ in [7])]'", r#"{"a":[7,8],"n":9223372036854775809}"#),
         ("JSON.DEL k '$[?(@ == 9223372036854775810)]'", r#"{"a":[7,8]}"#),
+        ("JSON.DEL k $.a[::-1]", r#"{"a":[7,8],"n":9223372036854775809}"#),
+        ("JSON.DEL k '$[?(@ > 9223372036854775807)]'", r#"{"a":[7,8],"n":9223372036854775809}"#),
         ("JSON.NUMINCRBY k $.n 0", r#"{"a":[7,8],"n":9.223372036854776e18}"#),
     ] {
         let results = [keyspace::Semantics::V2, keyspace::Semantics::V3].map(|semantics| {

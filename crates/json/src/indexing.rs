@@ -40,6 +40,11 @@ impl JsonPath {
         Ok(Self(selectors.or_else(|why| Path(text).parse(Dialect::Frozen).map_err(|_| why))?.into()))
     }
 
+    /// Whether Cairn 0.3.0 can parse this path.
+    pub fn is_known_to_0_3(text: &str) -> bool {
+        Path(text).parse(Dialect::Frozen).is_ok()
+    }
+
     /// The values that the path selects. Fails if that takes too many steps.
     pub fn select<'a>(&'a self, root: JsonValue<'a>) -> Outcome<Vec<JsonValue<'a>>> {
         let values = path::values(&self.0, root.0, &mut Budget::for_document(root.0.size()))?;

@@ -1,4 +1,4 @@
-//! Paths: Redis's dialect of JSONPath, and its legacy paths.
+//! Paths: Redis's dialect of JSONPath with the further syntax of RFC 9535, and its legacy paths.
 //!
 //! A JSONPath is `$`, or begins with `$.` or `$[`. A command replies with an array for all its matches. Any other path is
 //! a *legacy* path: it has the same syntax without the `$`, and a command replies for one match.
@@ -6,6 +6,7 @@
 mod filter;
 mod parser;
 mod select;
+mod string;
 mod syntax;
 
 use module_api::Outcome;
@@ -45,7 +46,9 @@ impl Path<'_> {
 
     /// Whether Redis 8.8 may select other values, although the path selects some here.
     pub(crate) fn may_select_otherwise_on_redis(self) -> bool {
-        self.can_match_many() && self.parse(Dialect::Current).is_ok_and(|selectors| syntax::needs_current(&selectors))
+        let is_plain =
+            self.0.bytes().all(|byte| byte.is_ascii_graphic() && !b"*?,:\\".contains(&byte)) && !self.0.contains("..");
+        !is_plain && self.parse(Dialect::Frozen).map_or(true, |selectors| syntax::needs_current(&selectors))
     }
 
     pub(crate) fn parse(self, dialect: Dialect) -> Outcome<Vec<Selector>> {

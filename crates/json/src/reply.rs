@@ -4,6 +4,7 @@ use keyspace::format_double;
 use module_api::Outcome;
 use resp::Reply;
 
+use crate::path::Dialect;
 use crate::print::{Printer, Style};
 use crate::value::{Kind, Number, Value};
 
@@ -30,11 +31,11 @@ impl Expansion {
     }
 
     /// Fails only if `style` has white space.
-    pub(crate) fn write(self, value: Value<'_>, style: Style<'_>, reply: &mut Reply) -> Outcome {
+    pub(crate) fn write(self, value: Value<'_>, style: Style<'_>, dialect: Dialect, reply: &mut Reply) -> Outcome {
         match value {
             Value::Null => reply.null(),
             Value::Bool(value) => reply.boolean(value),
-            Value::Number(number) => write_number(number, reply),
+            Value::Number(number) => write_number(number, dialect, reply),
             _ if self == Self::Scalars => {
                 let mut printer = Printer::for_reply(style, reply);
                 printer.value(value);
@@ -43,13 +44,13 @@ impl Expansion {
             Value::String(text) => reply.bulk(text),
             Value::Array(items) => {
                 reply.array(items.len());
-                items.iter().try_for_each(|(_, element)| self.write(element, style, reply))?;
+                items.iter().try_for_each(|(_, element)| self.write(element, style, dialect, reply))?;
             }
             Value::Object(items) => {
                 reply.map(items.len());
                 for (key, member) in items.iter() {
                     reply.bulk(key);
-                    self.write(member, style, reply)?;
+                    self.write(member, style, dialect, reply)?;
                 }
             }
         }
@@ -57,19 +58,20 @@ impl Expansion {
     }
 }
 
-pub(crate) fn write_number(number: Number, reply: &mut Reply) {
+pub(crate) fn write_number(number: Number, dialect: Dialect, reply: &mut Reply) {
     match number {
         Number::Integer(number) => reply.integer(number),
+        Number::Unsigned(number) if dialect == Dialect::Current => reply.big_number(number.to_string()),
         other => reply.double(format_double(other.to_float())),
     }
 }
 
 /// Writes the form of JSON.RESP, in which a container is an array that begins with `[` or `{`.
-pub(crate) fn write_tagged(value: Value<'_>, reply: &mut Reply) {
+pub(crate) fn write_tagged(value: Value<'_>, dialect: Dialect, reply: &mut Reply) {
     match value {
         Value::Null => reply.null(),
         Value::Bool(value) => reply.simple(if value { "true" } else { "false" }),
-        Value::Number(number) => write_number(number, reply),
+        Value::Number(number) => write_number(number, dialect, reply),
         Value::String(text) => reply.bulk(text),
         Value::Array(items) | Value::Object(items) => {
             let is_object = items.kind() == Kind::Object;
@@ -79,7 +81,7 @@ pub(crate) fn write_tagged(value: Value<'_>, reply: &mut Reply) {
                 if is_object {
                     reply.bulk(key);
                 }
-                write_tagged(item, reply);
+                write_tagged(item, dialect, reply);
             }
         }
     }

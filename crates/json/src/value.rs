@@ -131,7 +131,7 @@ impl<'a> Value<'a> {
     }
 
     /// Whether two values have the same content, whatever the order of their members. `are_equal` compares numbers.
-    pub(crate) fn equals(self, other: Value<'_>, are_equal: fn(Number, Number) -> bool) -> bool {
+    pub(crate) fn equals(self, other: Value<'_>, are_equal: impl Fn(Number, Number) -> bool + Copy) -> bool {
         match (self, other) {
             (Self::Null, Value::Null) => true,
             (Self::Bool(one), Value::Bool(other)) => one == other,

@@ -8,7 +8,7 @@ use super::target::{NO_PATH, Target, wrong_type};
 use super::update::{Update, Updated};
 use crate::limits::{Budget, check_depth};
 use crate::parse::{parse, parse_operand};
-use crate::path::{Path, clamped};
+use crate::path::{Dialect, Path, clamped};
 use crate::print::{self, Style};
 use crate::reply::Expansion;
 use crate::value::{Items, Node, Number, Value};
@@ -91,7 +91,9 @@ pub(super) fn pop(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Contex
         }))
     })?;
     updated.reply(target.path.is_legacy(), NOT_AN_ARRAY, reply, |element, reply| match expansion {
-        Some(expansion) => expansion.write(element.value(), Style::default(), reply).expect("there is no white space"),
+        Some(expansion) => expansion
+            .write(element.value(), Style::default(), Dialect::of(context), reply)
+            .expect("there is no white space"),
         None => reply.bulk(print::compact(element.value())),
     })
 }

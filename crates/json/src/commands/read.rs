@@ -60,7 +60,7 @@ pub(super) fn get(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, r
         |paths: &[Path<'_>]| paths.iter().map(|path| path.parse(Dialect::of(context))).collect::<Outcome<Vec<_>>>();
     let mut budget = Budget::for_read(root.size(), context);
     if let Some(expansion) = expansion {
-        return expand(&parsed(&paths)?, root, (expansion, style), &mut budget, reply);
+        return expand(&parsed(&paths)?, root, (expansion, style, Dialect::of(context)), &mut budget, reply);
     }
     let (is_legacy, mut printer) = (paths.iter().all(|path| path.is_legacy()), Printer::for_reply(style, reply));
     let print = |printer: &mut Printer<'_>, values: Vec<Value<'_>>| {
@@ -83,7 +83,7 @@ pub(super) fn get(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, r
 fn expand(
     paths: &[Vec<Selector>],
     root: Value<'_>,
-    how: (Expansion, Style<'_>),
+    (expansion, style, dialect): (Expansion, Style<'_>, Dialect),
     budget: &mut Budget,
     reply: &mut Reply,
 ) -> Outcome {
@@ -93,7 +93,7 @@ fn expand(
         let values = results(path, root, false, budget)?;
         reply.array(values.len());
         for value in values {
-            how.0.write(value, how.1, reply)?;
+            expansion.write(value, style, dialect, reply)?;
             if reply.len() - start > FORMATTED_BYTES_MAX {
                 return Err(RESULT_TOO_LARGE.into());
             }
@@ -152,7 +152,7 @@ pub(super) fn resp(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, 
         }
         for value in values.unwrap_or_default() {
             budget.spend_on_result(value.size())?;
-            write_tagged(*value, reply);
+            write_tagged(*value, Dialect::of(context), reply);
         }
         Ok(())
     })

@@ -54,7 +54,7 @@ impl Arithmetic {
                 Ok(Some(result))
             })?;
         if reply.protocol() == Protocol::Resp3 {
-            return updated.reply(false, "", reply, |number, reply| write_number(*number, reply));
+            return updated.reply(false, "", reply, |number, reply| write_number(*number, Dialect::of(context), reply));
         }
         if target.path.is_legacy() {
             let write = |number: &Number, reply: &mut Reply| reply.bulk(print::compact(Value::Number(*number)));

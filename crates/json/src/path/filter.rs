@@ -33,6 +33,8 @@ struct Pattern {
 #[derive(Default)]
 pub(super) struct Comparer {
     regexes: BTreeMap<Vec<u8>, Option<Pattern>>,
+    /// See [`super::Selector::Filter`].
+    pub(super) rounds: bool,
 }
 
 impl Comparer {
@@ -44,6 +46,8 @@ impl Comparer {
         budget: &mut Budget,
     ) -> Outcome<bool> {
         budget.spend(1 + left.size().min(right.size()) / 8)?;
+        let rounds = self.rounds;
+        let compare_numbers = |left, right| compare_numbers(left, right, rounds);
         let order = || match (left, right) {
             (Value::Null, Value::Null) => Some(Ordering::Equal),
             (Value::Bool(left), Value::Bool(right)) => Some(left.cmp(&right)),
@@ -62,6 +66,13 @@ impl Comparer {
             (Operator::Matches, Value::String(text), Value::String(pattern)) => self.matches(text, pattern, budget)?,
             (Operator::Matches, ..) => false,
         })
+    }
+
+    /// Whether a text has, or is, a match of a pattern of RFC 9485. There, `.` matches neither `\n` nor `\r`.
+    pub(super) fn finds(&mut self, text: &[u8], pattern: &[u8], is_whole: bool, budget: &mut Budget) -> Outcome<bool> {
+        budget.spend(1 + pattern.len() / 4)?;
+        let (before, after) = if is_whole { (r"(?R)\A(?:", r")\z") } else { ("(?R)", "") };
+        self.matches(text, &[before.as_bytes(), pattern, after.as_bytes()].concat(), budget)
     }
 
     fn matches(&mut self, text: &[u8], pattern: &[u8], budget: &mut Budget) -> Outcome<bool> {
@@ -110,8 +121,10 @@ fn count_positions(pattern: &Hir) -> u64 {
     }
 }
 
-fn compare_numbers(left: Number, right: Number) -> Option<Ordering> {
+fn compare_numbers(left: Number, right: Number, rounds: bool) -> Option<Ordering> {
     match (left, right) {
+        (Number::Integer(_), Number::Unsigned(_)) if !rounds => Some(Ordering::Less),
+        (Number::Unsigned(_), Number::Integer(_)) if !rounds => Some(Ordering::Greater),
         (Number::Integer(left), Number::Integer(right)) => Some(left.cmp(&right)),
         (Number::Unsigned(left), Number::Unsigned(right)) => Some(left.cmp(&right)),
         _ => left.to_float().partial_cmp(&right.to_float()),

@@ -3,20 +3,25 @@
 //! ```text
 //! path       "$" segment*
 //! segment    "." (name | "*") | "."? "[" bracket "]" | ".." (name | "*" | "[" bracket "]")
-//! bracket    integer,+ | integer? ":" integer? (":" step?)? | string,+ | "*" | "?" any
+//! bracket    (integer | integer? ":" integer? (":" integer?)? | string | "*" | "?" any),+
 //! any        all ("||" all)*
 //! all        test ("&&" test)*
-//! test       "(" any ")" | term (operator term)? | (term | array) relation (term | array)
+//! test       "!"? ("(" any ")" | ("match" | "search") "(" term "," term ")" | term)
+//!            | term operator term | (term | array) relation (term | array)
 //! array      "[" (literal | array),* "]"
-//! term       ("@" | "$") (name | "*")? segment* | literal
+//! term       ("@" | "$") (name | "*")? segment* | literal | ("length" | "count" | "value") "(" term ")"
 //! literal    decimal | string | "true" | "false" | "null"
-//! name       ASCII letters, digits and -_`~+#%$^/:
-//! string     in single or double quotes; a backslash escapes only that quote and itself
+//! name       letters, digits and -_`~+#%$^/:
+//! string     in single or double quotes, with the escapes of JSON
 //! ```
+//!
+//! [`Dialect::Frozen`] lacks mixed brackets, steps below 1, `!`, functions, relations, exponents, names beyond ASCII,
+//! white space other than spaces, and escapes other than those of the quote and the backslash.
 
 use module_api::{Error, Outcome};
 
-use super::syntax::{Condition, Dialect, Operator, Relation, Selector, Term};
+use super::string::unescape;
+use super::syntax::{Condition, Dialect, Function, Operator, Relation, Selector, Term};
 use crate::limits::{FILTER_DEPTH_MAX, PATH_BYTES_MAX};
 use crate::value::{Kind, Node, Number, Value};
 
@@ -38,6 +43,9 @@ const RELATIONS: [(&str, Relation); 5] = [
     ("anyof", Relation::AnyOf),
     ("noneof", Relation::NoneOf),
 ];
+
+const FUNCTIONS: [(&str, Function); 3] =
+    [("length(", Function::Length), ("count(", Function::Count), ("value(", Function::Value)];
 
 pub(super) fn parse(text: &str, dialect: Dialect) -> Outcome<Vec<Selector>> {
     if text.len() > PATH_BYTES_MAX {
@@ -62,8 +70,24 @@ impl<'a> Parser<'a> {
         Error::new(format!("Error occurred at position {}, expected {expected}", self.text.len() - self.rest.len()))
     }
 
+    fn is_extended(&self) -> bool {
+        self.dialect != Dialect::Frozen
+    }
+
     fn skip_spaces(&mut self) {
-        self.rest = self.rest.trim_start_matches(' ');
+        self.rest =
+            self.rest.trim_start_matches(if self.is_extended() { &[' ', '\t', '\n', '\r'][..] } else { &[' '] });
+    }
+
+    /// Runs `parse` one level deeper in a filter.
+    fn nested<T>(&mut self, levels: &str, parse: impl FnOnce(&mut Self) -> Outcome<T>) -> Outcome<T> {
+        if self.depth == FILTER_DEPTH_MAX {
+            return Err(self.error(&format!("at most {FILTER_DEPTH_MAX} levels of filters and {levels}")));
+        }
+        self.depth += 1;
+        let parsed = parse(self)?;
+        self.depth -= 1;
+        Ok(parsed)
     }
 
     /// Takes `token` if it is next.
@@ -104,37 +128,60 @@ impl<'a> Parser<'a> {
         if self.token("*") {
             return Some(Selector::Children);
         }
-        let is_of_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_`~+#%$^/:".contains(byte);
+        let is_of_name = |byte: &u8| {
+            byte.is_ascii_alphanumeric() || b"-_`~+#%$^/:".contains(byte) || !byte.is_ascii() && self.is_extended()
+        };
         let name = self.take(self.rest.bytes().take_while(is_of_name).count());
         (!name.is_empty()).then(|| Selector::Keys(vec![name.to_owned()]))
     }
 
     fn bracket(&mut self) -> Outcome<Selector> {
+        let mut union = Vec::new();
+        let mut last = self.selector()?;
+        while (self.is_extended() || matches!(last, Selector::Keys(_) | Selector::Indexes { .. })) && self.token(",") {
+            let next = match last {
+                _ if self.is_extended() => self.selector()?,
+                Selector::Keys(_) => Selector::Keys(vec![self.string()?.ok_or_else(|| self.error("a string"))?]),
+                _ => self.index().map(|index| self.at(index)).ok_or_else(|| self.error("an index"))?,
+            };
+            match (&mut last, next) {
+                (Selector::Keys(keys), Selector::Keys(more)) => keys.extend(more),
+                (Selector::Indexes { indexes, .. }, Selector::Indexes { indexes: more, .. }) => indexes.extend(more),
+                (_, next) => union.push(std::mem::replace(&mut last, next)),
+            }
+        }
+        Ok(if union.is_empty() { last } else { Selector::Union(union.into_iter().chain([last]).collect()) })
+    }
+
+    fn selector(&mut self) -> Outcome<Selector> {
         if self.token("*") {
             return Ok(Selector::Children);
         }
         if self.token("?") {
-            return self.any().map(Selector::Filter);
+            return Ok(Selector::Filter { condition: self.any()?, rounds: self.dialect != Dialect::Current });
         }
-        if let Some(first) = self.string()? {
-            let mut keys = vec![first];
-            while self.token(",") {
-                keys.push(self.string()?.ok_or_else(|| self.error("a string"))?);
-            }
-            return Ok(Selector::Keys(keys));
+        if let Some(key) = self.string()? {
+            return Ok(Selector::Keys(vec![key]));
         }
-        let first = self.index();
-        if self.token(":") {
-            let (start, end) = (first.unwrap_or(0), self.index().unwrap_or(i64::MAX));
-            let step = if self.token(":") { self.index().unwrap_or(1) } else { 1 };
-            let step = usize::try_from(step).ok().filter(|step| *step > 0);
-            return Ok(Selector::Slice { start, end, step: step.ok_or_else(|| self.error("a positive step"))? });
+        let start = self.index();
+        if !self.token(":") {
+            return start
+                .map(|index| self.at(index))
+                .ok_or_else(|| self.error("an index, a slice, a string, '*' or '?'"));
         }
-        let mut indexes = vec![first.ok_or_else(|| self.error("an index, a slice, a string, '*' or '?'"))?];
-        while self.token(",") {
-            indexes.push(self.index().ok_or_else(|| self.error("an index"))?);
+        let end = self.index();
+        let signed_step = if self.token(":") { self.index().unwrap_or(1) } else { 1 };
+        let step = usize::try_from(signed_step.unsigned_abs()).unwrap_or(usize::MAX);
+        match signed_step {
+            1.. => Ok(Selector::Slice { start: start.unwrap_or(0), end: end.unwrap_or(i64::MAX), step }),
+            _ if !self.is_extended() => Err(self.error("a positive step")),
+            0 => Ok(Selector::Union(Vec::new())),
+            _ => Ok(Selector::Backwards { start: start.unwrap_or(-1), end: end.unwrap_or(i64::MIN), step }),
         }
-        Ok(Selector::Indexes { indexes, clamps: self.dialect != Dialect::Current })
+    }
+
+    fn at(&self, index: i64) -> Selector {
+        Selector::Indexes { indexes: vec![index], clamps: self.dialect != Dialect::Current }
     }
 
     /// The length of the integer that comes next, without leading zeros; 0 if there is none.
@@ -155,7 +202,8 @@ impl<'a> Parser<'a> {
     fn decimal(&mut self) -> Option<Number> {
         let whole = Some(self.integer_length()).filter(|length| *length > 0)?;
         let digits = self.rest[whole..].strip_prefix('.').unwrap_or_default().bytes().take_while(u8::is_ascii_digit);
-        let text = self.take(whole + Some(digits.count()).filter(|count| *count > 0).map_or(0, |count| 1 + count));
+        let mantissa = whole + Some(digits.count()).filter(|count| *count > 0).map_or(0, |count| 1 + count);
+        let text = self.take(mantissa + if self.is_extended() { exponent_length(&self.rest[mantissa..]) } else { 0 });
         let float = || text.parse::<f64>().map(|number| Number::Float(number.clamp(f64::MIN, f64::MAX)));
         let unsigned = text.parse().ok().filter(|_| self.dialect == Dialect::Current).map(Number::of_unsigned);
         unsigned.or_else(|| text.parse().map(Number::Integer).or_else(|_| float()).ok())
@@ -172,21 +220,22 @@ impl<'a> Parser<'a> {
             if self.take(1) != "\\" {
                 return Ok(Some(string));
             }
-            if !self.rest.starts_with([quote, '\\']) {
+            if self.rest.starts_with([quote, '\\']) {
+                string.push_str(self.take(1));
+            } else if self.is_extended() {
+                let character;
+                (character, self.rest) =
+                    unescape(self.rest).ok_or_else(|| self.error("an escape of JSON after the backslash"))?;
+                string.push(character);
+            } else {
                 return Err(self.error("a quote or a backslash after the backslash"));
             }
-            string.push_str(self.take(1));
         }
     }
 
     fn any(&mut self) -> Outcome<Condition> {
-        if self.depth == FILTER_DEPTH_MAX {
-            return Err(self.error("at most 32 levels of filters and parentheses"));
-        }
-        self.depth += 1;
-        let any = self.list("||", |parser| parser.list("&&", Self::test).map(Condition::All))?;
-        self.depth -= 1;
-        Ok(Condition::Any(any))
+        let all = |parser: &mut Self| parser.list("&&", Self::negatable_test).map(Condition::All);
+        self.nested("parentheses", |parser| parser.list("||", all)).map(Condition::Any)
     }
 
     fn list(&mut self, separator: &str, item: impl Fn(&mut Self) -> Outcome<Condition>) -> Outcome<Vec<Condition>> {
@@ -197,7 +246,23 @@ impl<'a> Parser<'a> {
         Ok(items)
     }
 
+    fn negatable_test(&mut self) -> Outcome<Condition> {
+        let is_negated = self.is_extended() && self.token("!");
+        match self.test()? {
+            Condition::Compare(..) | Condition::Relate(..) if is_negated => {
+                Err(self.error("parentheses around a comparison after '!'"))
+            }
+            test => Ok(if is_negated { Condition::Not(test.into()) } else { test }),
+        }
+    }
+
     fn test(&mut self) -> Outcome<Condition> {
+        if let Some(name) = ["match(", "search("].into_iter().find(|name| self.is_extended() && self.token(name)) {
+            let text = self.single_term()?;
+            self.expect(",")?;
+            let pattern = self.single_term()?;
+            return self.expect(")").map(|()| Condition::Search { text, pattern, is_whole: name == "match(" });
+        }
         if self.token("(") {
             let inner = self.any()?;
             return self.expect(")").map(|()| inner);
@@ -212,44 +277,60 @@ impl<'a> Parser<'a> {
         }
         Ok(match OPERATORS.into_iter().find(|(token, _)| self.token(token)) {
             Some((_, operator)) => Condition::Compare(left, operator, self.term()?),
+            None if matches!(left, Term::Call(..)) => return Err(self.error("a comparison after the function")),
             None => Condition::Exists(left),
         })
     }
 
     /// The relation that comes next, if a list follows it. Otherwise its word may be the name of a member.
     fn next_relation(&self) -> Option<(&'static str, Relation)> {
-        let rest = self.rest.trim_start_matches(' ');
+        let rest = self.rest.trim_ascii_start();
         let is_next = |word| rest.strip_prefix(word).is_some_and(|list| list.trim_start().starts_with(['[', '@', '$']));
-        RELATIONS.into_iter().find(|(word, _)| self.dialect != Dialect::Frozen && is_next(*word))
+        RELATIONS.into_iter().find(|(word, _)| self.is_extended() && is_next(*word))
     }
 
     fn term_or_array(&mut self) -> Outcome<Term> {
-        if self.dialect != Dialect::Frozen && self.token("[") { self.array().map(Term::Literal) } else { self.term() }
+        if self.is_extended() && self.token("[") { self.array().map(Term::Literal) } else { self.term() }
     }
 
     /// Takes an array literal after its `[`.
     fn array(&mut self) -> Outcome<Node> {
-        if self.depth == FILTER_DEPTH_MAX {
-            return Err(self.error("at most 32 levels of filters and arrays"));
-        }
-        self.depth += 1;
         let mut elements = Vec::new();
-        while !self.token("]") {
-            if !elements.is_empty() {
-                self.expect(",")?;
+        self.nested("arrays", |parser| {
+            while !parser.token("]") {
+                if !elements.is_empty() {
+                    parser.expect(",")?;
+                }
+                elements.push(if parser.token("[") { parser.array()? } else { parser.literal("a literal")? });
             }
-            elements.push(if self.token("[") { self.array()? } else { self.literal("a literal")? });
-        }
-        self.depth -= 1;
+            Ok(())
+        })?;
         let mut array = Node::empty(Kind::Array);
         array.edit_items(|array| elements.iter().enumerate().for_each(|(index, element)| array.insert(index, element)));
         Ok(array)
     }
 
+    /// Takes an argument that must have at most one value.
+    fn single_term(&mut self) -> Outcome<Term> {
+        Some(self.term()?).filter(Term::is_single).ok_or_else(|| self.error("a path that names one value"))
+    }
+
+    /// Takes the argument of a function after its `(`.
+    fn call(&mut self, function: Function) -> Outcome<Term> {
+        let argument = if function == Function::Length { self.single_term()? } else { self.term()? };
+        if function != Function::Length && !matches!(argument, Term::Relative(_) | Term::Absolute(_)) {
+            return Err(self.error("a path as the argument"));
+        }
+        self.expect(")").map(|()| Term::Call(function, argument.into()))
+    }
+
     fn term(&mut self) -> Outcome<Term> {
+        if let Some((_, function)) = FUNCTIONS.into_iter().find(|(name, _)| self.is_extended() && self.token(name)) {
+            return self.nested("functions", |parser| parser.call(function));
+        }
         let is_relative = self.token("@");
         if is_relative || self.token("$") {
-            let is_alone = self.rest.starts_with(' ') && self.next_relation().is_some();
+            let is_alone = self.rest.starts_with([' ', '\t', '\n', '\r']) && self.next_relation().is_some();
             let first = if is_alone { Vec::new() } else { self.name().into_iter().collect() };
             return self.segments(first).map(if is_relative { Term::Relative } else { Term::Absolute });
         }
@@ -264,5 +345,15 @@ impl<'a> Parser<'a> {
         let word = words.into_iter().find(|(word, _)| self.token(word)).map(|(_, value)| value);
         let literal = word.or_else(|| self.decimal().map(Value::Number));
         literal.map(Node::of).ok_or_else(|| self.error(expected))
+    }
+}
+
+/// The length of an exponent such as `e-3` at the start of a text; 0 if there is none.
+fn exponent_length(text: &str) -> usize {
+    let Some(signed) = text.strip_prefix(['e', 'E']) else { return 0 };
+    let digits = signed.strip_prefix(['+', '-']).unwrap_or(signed);
+    match digits.bytes().take_while(u8::is_ascii_digit).count() {
+        0 => 0,
+        count => text.len() - digits.len() + count,
     }
 }

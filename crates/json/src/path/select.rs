@@ -3,9 +3,9 @@
 use module_api::Outcome;
 
 use super::filter::Comparer;
-use super::syntax::{Condition, Operator, Relation, Selector, Term};
+use super::syntax::{Condition, Function, Operator, Relation, Selector, Term};
 use crate::limits::{Budget, MATCHES_MAX, RECURSION_MAX, RESULT_TOO_LARGE, TOO_DEEP};
-use crate::value::{Items, Kind, Step, Value};
+use crate::value::{Items, Kind, Number, Step, Value};
 
 /// The steps that changing a match costs, for each level above the match.
 const EDIT_STEPS: usize = 16;
@@ -82,7 +82,21 @@ impl<'a, 'b> Query<'a, 'b> {
 
     fn walk(&mut self, path: &'a [Selector], value: Value<'a>, found: Found<'_, 'a, 'b>) -> Outcome {
         self.budget.spend(1)?;
-        let Some((selector, rest)) = path.split_first() else { return found(self, value) };
+        match path.first() {
+            Some(selector) => self.select(selector, path, value, found),
+            None => found(self, value),
+        }
+    }
+
+    /// Applies the first selector of `path`, or a part of that selector, and then the rest.
+    fn select(
+        &mut self,
+        selector: &'a Selector,
+        path: &'a [Selector],
+        value: Value<'a>,
+        found: Found<'_, 'a, 'b>,
+    ) -> Outcome {
+        let rest = &path[1..];
         match (selector, value) {
             (Selector::Keys(keys), Value::Object(items)) => keys.iter().try_for_each(|key| {
                 self.budget.spend(4 + key.len() / 32)?;
@@ -99,12 +113,22 @@ impl<'a, 'b> Query<'a, 'b> {
                 let length = items.len();
                 self.elements(items, &mut (clamped(start, length)..clamped(end, length)).step_by(step), rest, found)
             }
+            (&Selector::Backwards { start, end, step }, Value::Array(items)) => {
+                let after =
+                    |index: i64| if index == -1 { items.len() } else { clamped(index.saturating_add(1), items.len()) };
+                self.elements(items, &mut (after(end)..after(start)).rev().step_by(step), rest, found)
+            }
+            (Selector::Union(parts), _) => parts.iter().try_for_each(|part| {
+                self.budget.spend(1)?;
+                self.select(part, path, value, found)
+            }),
             (Selector::Children, _) => self.children(value, &mut |query, child| query.walk(rest, child, found)),
             (Selector::Descendants, _) => {
                 self.walk(rest, value, found)?;
                 self.children(value, &mut |query, child| query.walk(path, child, found))
             }
-            (Selector::Filter(condition), _) => self.children(value, &mut |query, child| {
+            (Selector::Filter { condition, rounds }, _) => self.children(value, &mut |query, child| {
+                query.comparer.rounds = *rounds;
                 if query.meets(condition, child)? { query.walk(rest, child, found) } else { Ok(()) }
             }),
             _ => Ok(()),
@@ -159,9 +183,23 @@ impl<'a, 'b> Query<'a, 'b> {
                 }
                 Ok(!decisive)
             }
+            Condition::Not(inner) => self.meets(inner, current).map(|is_met| !is_met),
+            Condition::Search { text, pattern, is_whole } => {
+                match (&self.term(text, current)?[..], &self.term(pattern, current)?[..]) {
+                    ([Value::String(text)], [Value::String(pattern)]) => {
+                        self.comparer.finds(text, pattern, *is_whole, self.budget)
+                    }
+                    _ => Ok(false),
+                }
+            }
             Condition::Exists(term) => Ok(!self.term(term, current)?.is_empty()),
             Condition::Compare(left, operator, right) => {
+                let has_call = matches!(left, Term::Call(..)) || matches!(right, Term::Call(..));
                 let (left, right) = (self.term(left, current)?, self.term(right, current)?);
+                // RFC 9535, 2.3.5.2.2: no value equals no value. Redis has another rule for two paths.
+                if has_call && left.is_empty() && right.is_empty() {
+                    return Ok(matches!(operator, Operator::Equal | Operator::LessOrEqual | Operator::GreaterOrEqual));
+                }
                 let is_negated = *operator == Operator::NotEqual;
                 let operator = if is_negated { Operator::Equal } else { *operator };
                 for (left, right) in left.iter().flat_map(|left| right.iter().map(move |right| (*left, *right))) {
@@ -187,12 +225,12 @@ impl<'a, 'b> Query<'a, 'b> {
     /// The elements of a term's array, or the values of a path that can have several.
     fn list(&mut self, term: &'a Term, current: Value<'a>) -> Outcome<Vec<Value<'a>>> {
         let values = self.term(term, current)?;
-        match (term, &values[..]) {
-            (_, [Value::Array(items)]) => {
+        match &values[..] {
+            [Value::Array(items)] => {
                 self.budget.spend(items.len())?;
                 Ok(items.iter().map(|(_, element)| element).collect())
             }
-            (Term::Relative(path) | Term::Absolute(path), _) if !path.iter().all(Selector::is_single) => Ok(values),
+            _ if !term.is_single() => Ok(values),
             _ => Ok(Vec::new()),
         }
     }
@@ -229,7 +267,25 @@ impl<'a, 'b> Query<'a, 'b> {
             Term::Relative(path) => self.values(path, current),
             Term::Absolute(path) => self.values(path, self.root),
             Term::Literal(node) => Ok(vec![node.value()]),
+            Term::Call(function, argument) => {
+                let values = self.term(argument, current)?;
+                self.call(*function, &values).map(Vec::from_iter)
+            }
         }
+    }
+
+    fn call(&mut self, function: Function, values: &[Value<'a>]) -> Outcome<Option<Value<'a>>> {
+        let count = match (function, values) {
+            (Function::Count, _) => values.len(),
+            (Function::Value, [only]) => return Ok(Some(*only)),
+            (Function::Length, [Value::Array(items) | Value::Object(items)]) => items.len(),
+            (Function::Length, [Value::String(text)]) => {
+                self.budget.spend(text.len() / 16)?;
+                String::from_utf8_lossy(text).chars().count()
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some(Value::Number(Number::of_unsigned(count as u64))))
     }
 }
 
