@@ -1,6 +1,7 @@
 //! The state of one reducer for one group. The states of several shards merge into the state that one shard with all
 //! the rows would have.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeSet, BinaryHeap};
 
 use keyspace::murmur64;
@@ -15,8 +16,10 @@ use crate::wire::{intact, put_bytes, put_count, put_double, take_bytes, take_cou
 
 pub(crate) enum Reduction {
     Count(usize),
-    /// SUM, AVG, MIN, MAX and STDDEV.
+    /// SUM, AVG and STDDEV.
     Statistic(Function, Summary),
+    /// MIN and MAX.
+    Extreme(Extreme),
     /// COUNT_DISTINCT, or TOLIST if `is_listed`.
     Distinct {
         is_listed: bool,
@@ -56,6 +59,42 @@ pub(crate) struct Summary {
     squares: f64,
 }
 
+/// The least or the greatest number, with all digits of an integer.
+pub(crate) struct Extreme {
+    is_max: bool,
+    best: Value,
+}
+
+impl Extreme {
+    fn add(&mut self, value: &Value) {
+        let exact = match value {
+            Value::Text(text) => Value::parse_number(text),
+            Value::BigInteger(_) => Some(value.clone()),
+            _ => None,
+        };
+        let Some(rounded) = value.to_number().filter(|number| !number.is_nan()) else { return };
+        let number = exact.unwrap_or(Value::Number(rounded));
+        if number.compare(&self.best) == if self.is_max { Ordering::Greater } else { Ordering::Less } {
+            self.best = number;
+        }
+    }
+
+    /// A shard sends summaries, as version 0.3.0 expects. The sum of a second one, of no numbers, is what the first has
+    /// lost by rounding.
+    fn summaries(&self) -> Vec<Summary> {
+        let rounded = self.best.to_number().expect("it is a number");
+        let lost =
+            if let Value::BigInteger(exact) = &self.best { Some((**exact - rounded as i128) as f64) } else { None };
+        [Summary::of(rounded)].into_iter().chain(lost.map(|sum| Summary { sum, ..Summary::EMPTY })).collect()
+    }
+
+    fn merge(&mut self, first: Summary, second: Option<Summary>) {
+        let rounded = if self.is_max { first.max } else { first.min };
+        let exact = second.map(|lost| Value::integer((rounded as i128).saturating_add(lost.sum as i128)));
+        self.add(&exact.unwrap_or(Value::Number(rounded)));
+    }
+}
+
 impl Summary {
     const EMPTY: Self =
         Self { count: 0.0, sum: 0.0, min: f64::INFINITY, max: f64::NEG_INFINITY, mean: 0.0, squares: 0.0 };
@@ -80,8 +119,6 @@ impl Summary {
 
     fn result(self, function: Function) -> f64 {
         match function {
-            Function::Min => self.min,
-            Function::Max => self.max,
             Function::Average => self.sum / self.count,
             Function::Deviation if self.count < 2.0 => 0.0,
             Function::Deviation if !self.mean.is_finite() => f64::NAN,
@@ -105,9 +142,9 @@ impl Reduction {
     pub(crate) fn new(function: Function) -> Self {
         match function {
             Function::Count => Self::Count(0),
-            Function::Sum | Function::Average | Function::Min | Function::Max | Function::Deviation => {
-                Self::Statistic(function, Summary::EMPTY)
-            }
+            Function::Sum | Function::Average | Function::Deviation => Self::Statistic(function, Summary::EMPTY),
+            Function::Min => Self::Extreme(Extreme { is_max: false, best: Value::Number(f64::INFINITY) }),
+            Function::Max => Self::Extreme(Extreme { is_max: true, best: Value::Number(f64::NEG_INFINITY) }),
             Function::CountDistinct => Self::Distinct { is_listed: false, values: BTreeSet::new() },
             Function::ToList => Self::Distinct { is_listed: true, values: BTreeSet::new() },
             Function::Quantile(quantile) => Self::Quantile { quantile, numbers: Vec::new() },
@@ -134,6 +171,7 @@ impl Reduction {
             Self::Statistic(_, summary) => {
                 summary.merge(value.and_then(Value::to_number).map_or(Summary::EMPTY, Summary::of));
             }
+            Self::Extreme(extreme) => value.into_iter().for_each(|value| extreme.add(value)),
             Self::Distinct { is_listed: true, values } => {
                 elements.iter().try_for_each(|element| add_distinct(values, element.clone(), memory))?;
             }
@@ -164,6 +202,7 @@ impl Reduction {
         match self {
             Self::Count(count) => put_count(out, *count),
             Self::Statistic(_, summary) => put_items(out, [*summary], Summary::encode),
+            Self::Extreme(extreme) => put_items(out, extreme.summaries(), Summary::encode),
             Self::Distinct { values, .. } => put_items(out, values, |key, out| key.0.encode(out)),
             Self::Quantile { numbers, .. } => put_items(out, numbers, |number, out| put_double(out, *number)),
             Self::First { best, .. } => put_items(out, best, |candidate, out| {
@@ -185,6 +224,11 @@ impl Reduction {
             *count = count.saturating_add(items);
             return budget.spend(1);
         }
+        if let Self::Extreme(extreme) = self {
+            let first = intact(Summary::decode(input).filter(|_| (1..=2).contains(&items)))?;
+            extreme.merge(first, (items == 2).then(|| intact(Summary::decode(input))).transpose()?);
+            return budget.spend(4);
+        }
         for _ in 0..items {
             let before = input.len();
             self.merge_item(input, memory)?;
@@ -196,7 +240,7 @@ impl Reduction {
 
     fn merge_item(&mut self, input: &mut &[u8], memory: &mut Memory) -> Outcome {
         match self {
-            Self::Count(_) => {}
+            Self::Count(_) | Self::Extreme(_) => {}
             Self::Statistic(_, summary) => summary.merge(intact(Summary::decode(input))?),
             Self::Distinct { values, .. } => add_distinct(values, intact(Value::decode(input))?, memory)?,
             Self::Quantile { numbers, .. } => {
@@ -219,6 +263,7 @@ impl Reduction {
         match self {
             Self::Count(count) => Value::Number(count as f64),
             Self::Statistic(function, summary) => Value::Number(summary.result(function)),
+            Self::Extreme(extreme) => extreme.best,
             Self::Distinct { is_listed: false, values } => Value::Number(values.len() as f64),
             Self::Distinct { is_listed: true, values } => Value::List(values.into_iter().map(|key| key.0).collect()),
             Self::Quantile { numbers, .. } if numbers.is_empty() => Value::Number(f64::NAN),
