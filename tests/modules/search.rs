@@ -294,3 +294,53 @@ fn a_cursor_ends_when_its_user_loses_keys() {
     refuses(&mut ann, &read, "NOPERM");
     refuses(&mut ann, &read, "Cursor not found");
 }
+
+#[test]
+fn synonyms_spelling_and_profiles_cover_all_shards() {
+    let ((nodes, _operator, mut proxy), server) = (cluster(), Server::start(&[]));
+    let mut single = server.client();
+    run_all(&mut single, &[CREATE]);
+    fill(&mut single, 200);
+    for line in [
+        "HSET item:big name thing n 9007199254740993 kind k0",
+        "HSET item:bigger name thing n 9007199254740995 kind k0",
+        "FT.SYNUPDATE items goods w7 w8 gadget",
+        "FT.DICTADD jargon thong thang",
+        "FT.DICTDEL jargon thang other",
+        "FT.DICTDUMP jargon",
+        "FT.SYNDUMP items",
+        "FT.SEARCH items gadget SORTBY n NOCONTENT",
+        // Only one shard has `w7`.
+        "FT.SPELLCHECK items thinh|w7|w2000 TERMS INCLUDE jargon",
+        "FT.AGGREGATE items @n>9007199254740992 GROUPBY 0 REDUCE MIN 1 @n AS a REDUCE MAX 1 @n AS b DIALECT 2",
+    ] {
+        let expected = single.run(line);
+        assert!(!expected.is_error("") && expected != Value::Array(Vec::new()), "{line}: {expected:?}");
+        assert_eq!(proxy.run(line), expected, "{line}");
+    }
+    assert_eq!(total(&mut nodes.client(2), "FT.SEARCH items gadget LIMIT 0 0"), 2);
+    let reply = proxy.run("FT.PROFILE items SEARCH QUERY @kind:{k1} LIMIT 0 0").elements();
+    assert_eq!(reply[0].elements(), [Value::Integer(40)]);
+    let matches = |shard: &Value| shard.elements()[3].elements()[7].clone();
+    let counts = reply[1].elements()[1].elements().iter().map(matches).collect::<Vec<_>>();
+    let [Value::Integer(a), Value::Integer(b), Value::Integer(c)] = counts[..] else { panic!("{reply:?}") };
+    assert_eq!(a + b + c, 40);
+}
+
+#[test]
+fn what_the_previous_release_cannot_load_needs_the_new_formats() {
+    let mut server = Server::start(&["--hold-formats", "0.3.0"]);
+    let mut client = server.client();
+    run_all(&mut client, &["FT.CREATE old SCHEMA t TEXT", "HSET key t John"]);
+    let lines =
+        ["FT.SYNUPDATE old names john jack", "FT.DICTADD words jim", "FT.CREATE new SCHEMA t TEXT PHONETIC dm:en"];
+    lines.iter().for_each(|line| refuses(&mut client, line, "hold-formats"));
+    run_all(&mut client, &["CONFIG SET hold-formats no"]);
+    run_all(&mut client, &lines);
+    server.kill();
+    server.replace_argument("0.3.0", "no");
+    server.restart();
+    let mut client = server.client();
+    assert_eq!([total(&mut client, "FT.SEARCH old jack"), total(&mut client, "FT.SEARCH new jon")], [1, 1]);
+    assert_eq!(client.run("FT.DICTDUMP words").elements(), [Value::bulk("jim")]);
+}

@@ -7,12 +7,14 @@ use crate::harness::server::{Process, answers, free_port};
 use crate::harness::wire::encode;
 use crate::harness::{Client, Directory, Server, Value, wait_for};
 
-/// Two documents on different shards, and an index with an alias.
-const BOOKS: [&str; 4] = [
+/// Two documents on different shards, and an index with an alias and synonyms, and a dictionary.
+const BOOKS: [&str; 6] = [
     "HSET book:a title rust year 2015",
     "HSET book:b title rust year 2018",
     "FT.CREATE books PREFIX 1 book: SCHEMA title TEXT",
     "FT.ALIASADD shelf books",
+    "FT.SYNUPDATE books metal rust oxide",
+    "FT.DICTADD jargon crate trait",
 ];
 const RECENT: &str = "@year:[2016 2020]";
 
@@ -124,8 +126,12 @@ fn a_replica_follows_the_definitions_in_the_change_feed() {
         there,
         &["FT.ALIASDEL shelf", "FT.DROPINDEX all", "SELECT 1", "FLUSHDB", "SELECT 0", "HSET book:c title rust"],
     );
-    await_copy(there, here, ["books", "rust"], 3);
-    fill(there, &["FLUSHALL"]);
+    await_copy(there, here, ["books", "oxide"], 3);
+    fill(there, &["FLUSHALL", "FT.DICTDEL jargon crate"]);
+    wait_for("only the dictionary", || {
+        (definitions(here).len() == 1 && definitions(here) == definitions(there)).then_some(())
+    });
+    fill(there, &["FT.DICTDEL jargon trait"]);
     wait_for("no indexes", || definitions(here).is_empty().then_some(()));
     assert_eq!(replica.info("master_link_status"), "up");
 }

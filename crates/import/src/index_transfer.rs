@@ -77,7 +77,7 @@ pub(crate) fn plan(
         }
     };
     let mut kept = present.clone();
-    earlier.differences(source).for_each(|name| kept.forget(name));
+    kept.forget_changes(earlier, source);
     for name in kept.conflicts(source).map(<[u8]>::escape_ascii) {
         let conflict = format!("the search index or alias {name}: {address} has another definition of it");
         match existing {

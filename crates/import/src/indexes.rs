@@ -61,7 +61,7 @@ impl Indexes {
 
     /// Whether [`Self::apply`] takes the command with this name.
     pub(crate) fn are_changed_by(name: &[u8]) -> bool {
-        Catalog::is_changed_by(name) || is_named(name, "FT.SYNUPDATE")
+        Catalog::is_changed_by(name)
     }
 
     /// Drops all indexes. Redis does that when any database is flushed.
@@ -97,7 +97,9 @@ impl Indexes {
             words[0] = b"FT._ALTERIFNX";
             index.inspect(|index| self.change(index, without_skipped_scan(words)));
         } else if is(&["FT.SYNUPDATE"]) {
-            index.inspect(|index| self.refuse(index, "synonyms are not supported"));
+            index.inspect(|index| self.change(index, words));
+        } else if is(&["FT.DICTADD", "FT.DICTDEL"]) {
+            self.catalog = self.catalog.changed(command).map_err(|why| why.to_string())?;
         } else if is(&["FT.ALIASADD", "FT._ALIASADDIFNX", "FT.ALIASUPDATE"]) {
             let target = command.get(2).ok_or(DAMAGED)?;
             if self.catalog.resolve(target) == Some(target) {

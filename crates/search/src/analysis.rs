@@ -1,4 +1,4 @@
-//! Turns text into terms: splits it into words, folds their case, drops stop words, and finds stems.
+//! Turns text into terms: splits it into words, folds their case, drops stop words, and finds stems and sounds.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use frostem::{Algorithm, Stemmer};
 use module_api::Outcome;
+use rphonetic::{DoubleMetaphone, Encoder as _};
 
 use crate::error::{bad_query, unsupported};
 
@@ -13,6 +14,8 @@ use crate::error::{bad_query, unsupported};
 const STEMMED_BYTES_MIN: usize = 4;
 /// A longer word is no natural word, and some stemmers take quadratic time.
 const STEMMED_BYTES_MAX: usize = 128;
+/// A shorter word gets no phonetic code.
+const PHONETIC_BYTES_MIN: usize = 3;
 
 /// In ascending order.
 const DEFAULT_STOP_WORDS: [&str; 33] = [
@@ -20,7 +23,9 @@ const DEFAULT_STOP_WORDS: [&str; 33] = [
     "on", "or", "such", "that", "the", "their", "then", "there", "these", "they", "this", "to", "was", "will", "with",
 ];
 
-const LANGUAGES: [(&str, Algorithm); 17] = [
+/// How many of the [`LANGUAGES`] version 0.3.0 knows.
+const FIRST_LANGUAGE_COUNT: usize = 17;
+const LANGUAGES: [(&str, Algorithm); 28] = [
     ("english", Algorithm::English),
     ("arabic", Algorithm::Arabic),
     ("danish", Algorithm::Danish),
@@ -39,23 +44,20 @@ const LANGUAGES: [(&str, Algorithm); 17] = [
     ("swedish", Algorithm::Swedish),
     ("tamil", Algorithm::Tamil),
     ("turkish", Algorithm::Turkish),
+    ("armenian", Algorithm::Armenian),
+    ("basque", Algorithm::Basque),
+    ("catalan", Algorithm::Catalan),
+    ("greek", Algorithm::Greek),
+    ("hindi", Algorithm::Hindi),
+    ("indonesian", Algorithm::Indonesian),
+    ("irish", Algorithm::Irish),
+    ("lithuanian", Algorithm::Lithuanian),
+    ("nepali", Algorithm::Nepali),
+    ("serbian", Algorithm::Serbian),
+    ("yiddish", Algorithm::Yiddish),
 ];
 
-/// An earlier release could not read the definition of an index in one of these.
-const UNSUPPORTED_LANGUAGES: [&str; 12] = [
-    "armenian",
-    "basque",
-    "catalan",
-    "chinese",
-    "greek",
-    "hindi",
-    "indonesian",
-    "irish",
-    "lithuanian",
-    "nepali",
-    "serbian",
-    "yiddish",
-];
+const UNSUPPORTED_LANGUAGES: [&str; 1] = ["chinese"];
 
 /// The language of a stemmer. The default is English.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -73,6 +75,10 @@ impl Language {
     /// The language of this name, if only Redis has its stemmer.
     pub(crate) fn missing(name: &[u8]) -> Option<&'static str> {
         UNSUPPORTED_LANGUAGES.into_iter().find(|known| name.eq_ignore_ascii_case(known.as_bytes()))
+    }
+
+    pub(crate) fn is_known_to_0_3(self) -> bool {
+        self.0 < FIRST_LANGUAGE_COUNT
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -93,6 +99,15 @@ impl Language {
     pub(crate) fn indexed_stem(self, word: &[u8]) -> Option<Cow<'_, [u8]>> {
         (word.len() >= STEMMED_BYTES_MIN).then(|| self.stem(word)).filter(|stem| **stem != *word)
     }
+}
+
+/// How a word sounds: its primary code of Double Metaphone. As in Redis, letters beyond ASCII are silent.
+pub(crate) fn phonetic_code(word: &[u8]) -> Option<String> {
+    if !(PHONETIC_BYTES_MIN..=STEMMED_BYTES_MAX).contains(&word.len()) {
+        return None;
+    }
+    let letters = word.iter().map(|byte| if byte.is_ascii_alphabetic() { char::from(*byte) } else { '_' });
+    Some(DoubleMetaphone::default().encode(&String::from_iter(letters))).filter(|code| !code.is_empty())
 }
 
 /// The words that are neither indexed nor searched.
@@ -199,6 +214,9 @@ mod tests {
         assert_eq!(Language::parse(b"German").unwrap().stem("häuser".as_bytes()), &b"haus"[..]);
         assert_eq!(lowercase("ΟΔΟΣ".as_bytes()), lowercase("οδος".as_bytes()));
         assert_eq!(lowercase(&b"A\xffB"[..]), &b"a\xffb"[..]);
+        let greek = Language::parse(b"greek").unwrap();
+        assert_eq!(greek.stem(&lowercase("Δρόμος".as_bytes())), greek.stem("δρόμου".as_bytes()));
+        assert_eq!([b"jon".as_slice(), b"john"].map(phonetic_code), [Some("JN".to_owned()), Some("JN".to_owned())]);
         let russian = Language::parse(b"russian").unwrap();
         assert_eq!(russian.stem("зелёный".as_bytes()), russian.stem("зеленый".as_bytes()));
     }
@@ -212,13 +230,20 @@ mod tests {
             "аеиоуыяюёйвгнмстлшщьх",
             "اأإآلويهةنتمكبفسىئؤًّـ",
             "அஆஇஉஎகஙசடணதநபமயரலவளறனாிீுூெேைொோ்",
+            "αεηιουωάέήίόύώϊβγδκλμνπρστς",
+            "աեիոունրմցկվյւ",
+            "कनरतमसहयेाीोंिु्",
+            "אבגדהוזטיכלמנסעפצקרשתַָּךםןףץ",
+            "aeiouąčęėįšųūžćđjmnstrl",
+            "cghswtzjxpkdlmnaeiouy",
             "aé😀яل்",
         ];
         let mut random = keyspace::Random::new(1);
         for letters in alphabets.map(|alphabet| alphabet.chars().collect::<Vec<_>>()) {
-            for _ in 0..1500 {
+            for _ in 0..800 {
                 let word: String = (0..=random.below(9)).map(|_| letters[random.below(letters.len())]).collect();
                 (0..LANGUAGES.len()).for_each(|at| assert!(!Language(at).stem(word.as_bytes()).is_empty()));
+                assert!(phonetic_code(word.as_bytes()).is_none_or(|code| code.len() <= 4));
             }
         }
     }

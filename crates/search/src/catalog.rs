@@ -1,13 +1,16 @@
-//! The definitions of all indexes and their aliases. They belong to the cluster, and are replaced as a whole.
+//! The definitions of all indexes, their aliases and synonyms, and the dictionaries. They belong to the cluster, and are
+//! replaced as a whole.
 
 mod comparison;
+mod words;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use module_api::{Args, Error, Outcome};
-use resp::{ArgumentRanges, Arguments, parse_stored, write_command};
+use resp::{ArgumentRanges, Arguments, Reply, parse_stored, write_command};
 
+pub(crate) use self::words::{Synonyms, WordLists, WordSet};
 use crate::arguments::keyword;
 use crate::definition::Definition;
 use crate::error::{no_index, over_limit, unknown_argument, unsupported};
@@ -15,17 +18,20 @@ use crate::error::{no_index, over_limit, unknown_argument, unsupported};
 const INDEXES_MAX: usize = 4096;
 const ALIASES_MAX: usize = 4 * INDEXES_MAX;
 const NAME_BYTES_MAX: usize = 1024;
-/// The total size of all definitions.
+/// The total size of all definitions, synonyms and dictionaries.
 const CATALOG_BYTES_MAX: usize = 16 << 20;
 
 const INDEX_EXISTS: &str = "SEARCH_INDEX_EXISTS Index already exists";
 
-/// The definitions of all indexes, and their aliases. Cheap to clone.
+/// The definitions of all indexes, their aliases and synonyms, and the dictionaries. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Catalog {
     definitions: Arc<BTreeMap<Vec<u8>, Arc<Definition>>>,
     /// The name of the index for each alias.
     aliases: Arc<BTreeMap<Vec<u8>, Vec<u8>>>,
+    /// By the name of the index.
+    synonyms: Arc<BTreeMap<Vec<u8>, Arc<Synonyms>>>,
+    pub(crate) dictionaries: Arc<WordLists>,
 }
 
 /// What a command does to the catalog.
@@ -39,6 +45,9 @@ enum Change {
     AddAlias,
     UpdateAlias,
     DeleteAlias,
+    AddSynonyms,
+    AddWords,
+    DeleteWords,
 }
 
 impl Change {
@@ -60,6 +69,9 @@ impl Change {
             "ALIASUPDATE" => (Self::UpdateAlias, false),
             "ALIASDEL" => (Self::DeleteAlias, false),
             "_ALIASDELIFX" => (Self::DeleteAlias, true),
+            "SYNUPDATE" => (Self::AddSynonyms, false),
+            "DICTADD" => (Self::AddWords, false),
+            "DICTDEL" => (Self::DeleteWords, false),
             _ => return None,
         })
     }
@@ -103,9 +115,20 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Whether there is no index.
+    /// Whether there is no index and no dictionary.
     pub fn is_empty(&self) -> bool {
-        self.definitions.is_empty()
+        self.definitions.is_empty() && self.dictionaries.is_empty()
+    }
+
+    /// Whether version 0.3.0 can load this catalog.
+    pub fn is_known_to_0_3(&self) -> bool {
+        self.synonyms.is_empty() && self.dictionaries.is_empty() && self.definitions().all(|one| one.is_known_to_0_3())
+    }
+
+    /// The catalog with only the dictionaries.
+    #[must_use]
+    pub fn without_indexes(&self) -> Self {
+        Self { dictionaries: Arc::clone(&self.dictionaries), ..Self::default() }
     }
 
     /// The names of the indexes, in ascending order.
@@ -113,7 +136,7 @@ impl Catalog {
         self.definitions.keys().map(Vec::as_slice)
     }
 
-    /// The commands that create this catalog, as RESP arrays: FT.CREATE and FT.ALIASUPDATE.
+    /// The commands that create this catalog, as RESP arrays.
     pub fn commands(&self) -> Vec<Vec<u8>> {
         self.commands_since(&Self::default())
     }
@@ -123,6 +146,7 @@ impl Catalog {
         let is_kept = |name: &[u8]| {
             let both = self.definitions.get(name).zip(earlier.definitions.get(name));
             both.is_some_and(|(now, before)| now.command == before.command)
+                && earlier.groups(name).without(&self.groups(name)).is_empty()
         };
         let dropped = earlier.names().filter(|name| !is_kept(name)).map(|name| encode([b"FT.DROPINDEX", name]));
         let deleted =
@@ -132,16 +156,38 @@ impl Catalog {
         let added =
             self.aliases.iter().filter(|(alias, name)| !is_kept(name) || earlier.aliases.get(*alias) != Some(name));
         let added = added.map(|(alias, name)| encode([b"FT.ALIASUPDATE", alias, name]));
-        dropped.chain(deleted).chain(created).chain(added).collect()
+        let mut commands: Vec<_> = dropped.chain(deleted).chain(created).chain(added).collect();
+        for (name, synonyms) in self.synonyms.iter() {
+            let known = if is_kept(name) { earlier.groups(name) } else { WordLists::default() };
+            // The option keeps a first word of the same spelling from being taken for it.
+            commands.extend(synonyms.groups.without(&known).commands(&[b"FT.SYNUPDATE", name], &[b"SKIPINITIALSCAN"]));
+        }
+        commands.extend(earlier.dictionaries.without(&self.dictionaries).commands(&[b"FT.DICTDEL"], &[]));
+        commands.extend(self.dictionaries.without(&earlier.dictionaries).commands(&[b"FT.DICTADD"], &[]));
+        commands
+    }
+
+    /// Writes the reply to a command that has turned `before` into this catalog.
+    pub fn write_reply(&self, before: &Self, command: Arguments<'_>, reply: &mut Reply) {
+        let count =
+            |catalog: &Self| command.get(1).and_then(|name| catalog.dictionaries.get(name)).map_or(0, WordSet::len);
+        match Change::of(command.name()) {
+            Some((Change::AddWords | Change::DeleteWords, _)) => reply.count(count(self).abs_diff(count(before))),
+            _ => reply.ok(),
+        }
     }
 
     /// The catalog after a command for which [`Self::is_changed_by`] holds.
     pub fn changed(&self, command: Arguments<'_>) -> Outcome<Self> {
         let mut next = self.clone();
         next.apply(command)?;
-        let bytes: usize = next.definitions().map(|definition| definition.command.len()).sum();
+        let lists = next.synonyms.values().map(|synonyms| &synonyms.groups).chain([&*next.dictionaries]);
+        let definitions = next.definitions().map(|definition| definition.command.len());
+        let bytes: usize = definitions.chain(lists.map(WordLists::bytes)).sum();
         if next.definitions.len() > INDEXES_MAX || next.aliases.len() > ALIASES_MAX || bytes > CATALOG_BYTES_MAX {
-            let limits = format!("{INDEXES_MAX} indexes, {ALIASES_MAX} aliases and 16 MiB of definitions");
+            let limits = format!(
+                "{INDEXES_MAX} indexes, {ALIASES_MAX} aliases and 16 MiB of definitions, synonyms and dictionaries"
+            );
             return Err(over_limit(format!("A cluster is limited to {limits}")));
         }
         Ok(next)
@@ -150,7 +196,7 @@ impl Catalog {
     /// The names or aliases of the existing indexes that a command would change.
     pub fn changed_names(command: Arguments<'_>) -> impl Iterator<Item = &[u8]> {
         let count = match Change::of(command.name()) {
-            None | Some((Change::Create, _)) => 0,
+            None | Some((Change::Create | Change::AddWords | Change::DeleteWords, _)) => 0,
             Some((Change::AddAlias | Change::UpdateAlias, _)) => 2,
             Some(_) => 1,
         };
@@ -185,7 +231,26 @@ impl Catalog {
                 None if !may_repeat => Err("Alias does not exist".into()),
                 _ => Ok(()),
             },
+            Change::AddSynonyms => self.add_synonyms(name, &mut args),
+            Change::AddWords => {
+                Arc::make_mut(&mut self.dictionaries).add(name, args.drain());
+                Ok(())
+            }
+            Change::DeleteWords => {
+                Arc::make_mut(&mut self.dictionaries).remove(name, args.drain());
+                Ok(())
+            }
         }
+    }
+
+    fn add_synonyms(&mut self, name: &[u8], args: &mut Args<'_>) -> Outcome {
+        let name = self.get(name)?.name.clone();
+        let group = args.bytes()?;
+        args.keyword("SKIPINITIALSCAN");
+        if !args.is_empty() {
+            Arc::make_mut(Arc::make_mut(&mut self.synonyms).entry(name).or_default()).add(group, args.drain());
+        }
+        Ok(())
     }
 
     fn define<'a>(&mut self, words: impl Iterator<Item = &'a [u8]>) -> Outcome {
@@ -228,8 +293,7 @@ impl Catalog {
             return Err(unknown_argument(word));
         }
         args.end()?;
-        Arc::make_mut(&mut self.definitions).remove(&name);
-        Arc::make_mut(&mut self.aliases).retain(|_, index| *index != name);
+        self.forget(&name);
         Ok(())
     }
 
@@ -249,6 +313,20 @@ impl Catalog {
         self.definitions.get(self.aliases.get(name).map_or(name, Vec::as_slice)).ok_or_else(|| no_index(name))
     }
 
+    /// The synonyms of the index with this name.
+    pub(crate) fn synonyms(&self, name: &[u8]) -> Option<&Synonyms> {
+        self.synonyms.get(name).map(|synonyms| &**synonyms)
+    }
+
+    fn groups(&self, name: &[u8]) -> WordLists {
+        self.synonyms(name).map(|synonyms| synonyms.groups.clone()).unwrap_or_default()
+    }
+
+    /// The aliases of the index with this name.
+    pub(crate) fn aliases(&self, name: &[u8]) -> impl Iterator<Item = &[u8]> {
+        self.aliases.iter().filter(move |(_, index)| *index == name).map(|(alias, _)| &alias[..])
+    }
+
     pub(crate) fn definitions(&self) -> impl Iterator<Item = &Arc<Definition>> {
         self.definitions.values()
     }
@@ -263,6 +341,63 @@ fn encode<const N: usize>(words: [&[u8]; N]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn after(catalog: &Catalog, commands: impl IntoIterator<Item = Vec<u8>>) -> Catalog {
+        let change = |catalog: Catalog, raw: Vec<u8>| {
+            catalog.changed(parse_stored(&raw, &mut ArgumentRanges::default()).unwrap())
+        };
+        commands.into_iter().try_fold(catalog.clone(), change).unwrap()
+    }
+
+    fn of(lines: &[&str]) -> Catalog {
+        let encode = |line: &&str| {
+            let mut raw = Vec::new();
+            write_command(&mut raw, Vec::from_iter(line.split(' ')));
+            raw
+        };
+        after(&Catalog::default(), lines.iter().map(encode))
+    }
+
+    #[test]
+    fn commands_turn_any_catalog_into_any_other() {
+        const CREATE: &str = "FT.CREATE i SCHEMA t TEXT";
+        let all = [
+            of(&[]),
+            of(&[CREATE, "FT.ALIASADD a i"]),
+            of(&[CREATE, "FT.ALIASADD a i", "FT.SYNUPDATE a g car auto"]),
+            of(&[CREATE, "FT.SYNUPDATE i g SKIPINITIALSCAN skipinitialscan", "FT.SYNUPDATE i h car"]),
+            of(&[CREATE, "FT.SYNUPDATE i g car auto", "FT.ALTER i SCHEMA ADD n NUMERIC", "FT.DICTADD d a b"]),
+            of(&["FT.DICTADD d b c", "FT.DICTADD e a"]),
+        ];
+        for (at, from) in all.iter().enumerate() {
+            assert_eq!(Catalog::load(&from.commands()).unwrap().commands(), from.commands());
+            for (other_at, to) in all.iter().enumerate() {
+                assert_eq!(from == to, at == other_at);
+                assert_eq!(after(from, to.commands_since(from)).commands(), to.commands());
+                let mut copy = from.clone();
+                copy.forget_changes(from, to);
+                assert_eq!(&copy.with(to), to);
+            }
+        }
+    }
+
+    #[test]
+    fn what_the_previous_release_cannot_load_is_known() {
+        assert!(of(&["FT.CREATE i ON JSON NOHL LANGUAGE turkish SCHEMA $.a[?(@.b>1)] TEXT $c TAG"]).is_known_to_0_3());
+        for line in [
+            "FT.CREATE i LANGUAGE greek SCHEMA t TEXT",
+            "FT.CREATE i NOFIELDS SCHEMA t TEXT",
+            "FT.CREATE i PAYLOAD_FIELD p SCHEMA t TEXT",
+            "FT.CREATE i SCHEMA t TEXT PHONETIC dm:en",
+            "FT.CREATE i SCHEMA v VECTOR SVS-VAMANA 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2",
+            "FT.CREATE i ON JSON SCHEMA $.a[::-1] TEXT",
+            "FT.CREATE i ON JSON SCORE_FIELD $.größe SCHEMA $.a TEXT",
+            "FT.DICTADD d word",
+        ] {
+            assert!(!of(&[line]).is_known_to_0_3(), "{line}");
+        }
+        assert!(!of(&["FT.CREATE i SCHEMA t TEXT", "FT.SYNUPDATE i g a"]).is_known_to_0_3());
+    }
 
     #[test]
     fn the_number_of_indexes_is_limited() {

@@ -7,8 +7,10 @@ mod info;
 mod inspect;
 mod options;
 mod part;
+mod profile;
 mod rows;
 mod search;
+mod spell_check;
 mod view;
 
 use keyspace::{Context, Keyspace};
@@ -51,6 +53,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     ),
     row("FT.ALIASADD", 3, Handler::IndexChange, "1.0.0", "alias index", "Adds an alias to an index."),
     row("FT.ALIASDEL", 2, Handler::IndexChange, "1.0.0", "alias", "Deletes an alias."),
+    query("FT.ALIASLIST", -2, &inspect::ALIASES, "8.10.0", "index", "Lists the aliases of an index."),
     row(
         "FT.ALIASUPDATE",
         3,
@@ -79,6 +82,9 @@ pub(crate) const COMMANDS: &[Command] = &[
         "action=(READ|DEL) index cursor:integer [COUNT count:integer]",
         "Reads or deletes a cursor of FT.AGGREGATE.",
     ),
+    row("FT.DICTADD", -3, Handler::IndexChange, "1.4.0", "dict term...", "Adds words to a dictionary."),
+    row("FT.DICTDEL", -3, Handler::IndexChange, "1.4.0", "dict term...", "Deletes words from a dictionary."),
+    query("FT.DICTDUMP", -2, &inspect::DICTIONARY, "1.4.0", "dict", "Returns the words of a dictionary."),
     row("FT.DROP", -2, Handler::IndexChange, "1.0.0", "index [KEEPDOCS]", "Deletes an index and its documents.")
         .dangerous(),
     row(
@@ -116,6 +122,14 @@ pub(crate) const COMMANDS: &[Command] = &[
     ),
     query("FT.INFO", -2, &info::INFO, "1.0.0", "index", "Returns the definition and the statistics of an index."),
     query(
+        "FT.PROFILE",
+        -5,
+        &profile::PROFILE,
+        "2.2.0",
+        "index type=(SEARCH|AGGREGATE) [LIMITED] QUERY query [option...]",
+        "Runs a query, and returns the time and the matches of each clause.",
+    ),
+    query(
         "FT.SEARCH",
         -3,
         &search::SEARCH,
@@ -124,6 +138,23 @@ pub(crate) const COMMANDS: &[Command] = &[
          [SORTBY sorting=(field [order=(ASC|DESC)])] [LIMIT page=(offset:integer count:integer)] \
          [PARAMS parameters=(count:integer pairs=(name value)...)] [TIMEOUT timeout:integer] [DIALECT dialect:integer]",
         "Searches an index.",
+    ),
+    query(
+        "FT.SPELLCHECK",
+        -3,
+        &spell_check::SPELL_CHECK,
+        "1.4.0",
+        "index query [DISTANCE distance:integer] [TERMS terms=(use=(INCLUDE|EXCLUDE) dict)] [DIALECT dialect:integer]",
+        "Suggests words for those of a query that no document has.",
+    ),
+    query("FT.SYNDUMP", -2, &inspect::SYNONYMS, "1.2.0", "index", "Returns the synonyms of an index."),
+    row(
+        "FT.SYNUPDATE",
+        -4,
+        Handler::IndexChange,
+        "1.2.0",
+        "index group [SKIPINITIALSCAN] term...",
+        "Adds words to a group of synonyms.",
     ),
     query("FT.TAGVALS", -3, &inspect::TAG_VALUES, "1.0.0", "index field", "Returns the distinct tags of a field."),
 ];

@@ -5,7 +5,10 @@
 
 mod field;
 
+use std::collections::BTreeSet;
+
 use aggregation::Expression;
+use json::JsonPath;
 use module_api::{Args, Error, Outcome};
 use resp::{ArgumentRanges, parse_stored};
 
@@ -19,6 +22,9 @@ const FIELDS_MAX: usize = 1024;
 const TEXT_FIELDS_MAX: usize = FieldMask::BITS as usize;
 const PREFIXES_MAX: usize = 1024;
 const STOP_WORDS_MAX: usize = 16 << 10;
+
+/// The options without a value that FT.INFO shows. Version 0.3.0 refuses the first three.
+const FLAGS: [&str; 5] = ["NOFREQS", "NOFIELDS", "NOOFFSETS", "NOHL", "MAXTEXTFIELDS"];
 
 /// A set of TEXT fields, by their numbers among the TEXT fields.
 pub(crate) type FieldMask = u128;
@@ -52,8 +58,9 @@ pub(crate) struct Definition {
     pub(crate) language_field: Option<Location>,
     pub(crate) score: f64,
     pub(crate) score_field: Option<Location>,
+    pub(crate) payload_field: Option<Location>,
     pub(crate) stop_words: StopWords,
-    /// NOHL and MAXTEXTFIELDS, if they were given.
+    /// Those of [`FLAGS`] that were given, in that order.
     pub(crate) options: Vec<&'static str>,
     pub(crate) indexes_all: bool,
     pub(crate) fields: Vec<Field>,
@@ -88,7 +95,8 @@ impl Definition {
     }
 
     fn parse_options(&mut self, args: &mut Args<'_>) -> Outcome {
-        let (mut language_field, mut score_field) = (None, None);
+        let [mut language_field, mut score_field, mut payload_field] = [None; 3];
+        let mut flags = BTreeSet::new();
         loop {
             let word = args.bytes().map_err(|_| bad_arguments("No schema found"))?;
             match keyword(word).as_str() {
@@ -111,10 +119,11 @@ impl Definition {
                     let name = |is_on| if is_on { "ENABLE" } else { "DISABLE" };
                     self.indexes_all = args.choice_of("INDEXALL", &[true, false], name)?;
                 }
-                "NOHL" => self.options.push("NOHL"),
-                "MAXTEXTFIELDS" => self.options.push("MAXTEXTFIELDS"),
+                "PAYLOAD_FIELD" => payload_field = Some(args.name_of("PAYLOAD_FIELD")?),
+                "NOOFFSETS" => flags.extend(["NOOFFSETS", "NOHL"].map(String::from)),
+                flag if FLAGS.contains(&flag) => drop(flags.insert(flag.to_owned())),
                 "ASYNC" | "NOSCOREIDX" => (),
-                option @ ("PAYLOAD_FIELD" | "TEMPORARY" | "SKIPINITIALSCAN" | "NOOFFSETS" | "NOFIELDS" | "NOFREQS") => {
+                option @ ("TEMPORARY" | "SKIPINITIALSCAN") => {
                     return Err(unsupported(format!("the option {option} of FT.CREATE")));
                 }
                 _ => return Err(unknown_argument(word)),
@@ -122,6 +131,8 @@ impl Definition {
         }
         let locate = |name: Option<&str>| name.map(|name| Location::parse(name, self.key_type)).transpose();
         (self.language_field, self.score_field) = (locate(language_field)?, locate(score_field)?);
+        self.payload_field = locate(payload_field)?;
+        self.options = FLAGS.into_iter().filter(|flag| flags.contains(*flag)).collect();
         if self.prefixes.is_empty() {
             self.prefixes.push(Vec::new());
         }
@@ -143,6 +154,20 @@ impl Definition {
             return Err(over_limit(format!("Schema is limited to {TEXT_FIELDS_MAX} TEXT fields")));
         }
         Ok(())
+    }
+
+    /// Whether version 0.3.0 can load this definition, and reads its paths alike.
+    pub(crate) fn is_known_to_0_3(&self) -> bool {
+        let locations =
+            self.fields.iter().map(|field| &field.location).chain(&self.language_field).chain(&self.score_field);
+        let filtered = self.filter.iter().flat_map(|filter| filter.expression.properties());
+        let filtered = filtered.filter(|name| self.field(name.as_bytes()).is_none() && JsonPath::parse(name).is_ok());
+        let mut paths = locations.map(|location| &location.text).chain(filtered);
+        self.language.is_known_to_0_3()
+            && self.payload_field.is_none()
+            && !self.options.iter().any(|option| FLAGS[..3].contains(option))
+            && self.fields.iter().all(|field| !field.is_phonetic && !field.is_vamana)
+            && (self.key_type == KeyType::Hash || paths.all(|path| JsonPath::is_known_to_0_3(path)))
     }
 
     /// The field with this name, and its position in the schema.

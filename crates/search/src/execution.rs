@@ -10,18 +10,21 @@ mod expansion;
 mod matching;
 mod proximity;
 mod scoring;
+mod spelling;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
+use aggregation::Value;
+use keyspace::Context;
 use module_api::{Budget, Outcome, Scope};
+use roaring::RoaringBitmap;
 
 use self::matching::Match;
 pub(crate) use self::scoring::{Scorer, Scoring};
-use crate::analysis::Language;
 use crate::index::text::TermId;
 use crate::index::{DocumentId, Index};
-use crate::query::{Clause, Proximity, Query, VectorQuery};
+use crate::query::{Clause, Expanders, Node, Proximity, Query, VectorQuery};
 use crate::vector::{Filter, VectorIndex};
 
 /// The steps of the budget for reading one document, which is rarely in the CPU cache.
@@ -36,8 +39,9 @@ pub(crate) struct Searcher<'a> {
     pub(crate) budget: &'a Budget<'a>,
     /// The memory of the sets of documents and terms that the query has built.
     pub(crate) built_bytes: &'a Cell<usize>,
-    /// `None` with VERBATIM.
-    pub(crate) language: Option<Language>,
+    pub(crate) expanders: Expanders<'a>,
+    /// PAYLOAD, for the scorer HAMMING.
+    pub(crate) payload: &'a [u8],
     /// SLOP and INORDER.
     pub(crate) proximity: Proximity,
     /// Whether a matching tag raises the score. In FT.HYBRID it does not.
@@ -59,7 +63,7 @@ pub(crate) struct Found<'a> {
 }
 
 impl<'a> Searcher<'a> {
-    /// A searcher that does not stem.
+    /// A searcher that expands no word.
     pub(crate) fn new(
         index: &'a Index,
         scope: Scope<'a>,
@@ -73,7 +77,8 @@ impl<'a> Searcher<'a> {
             now_ms,
             budget,
             built_bytes,
-            language: None,
+            expanders: Expanders::default(),
+            payload: &[],
             proximity: Proximity::default(),
             scores_tags: true,
         }
@@ -95,6 +100,26 @@ impl<'a> Searcher<'a> {
             }
         }
         Ok(Found { hits, root })
+    }
+
+    /// How many documents a node has on its own.
+    pub(crate) fn count(self, node: &Node) -> Outcome<usize> {
+        let built_bytes = &Cell::new(0);
+        let found = Searcher { built_bytes, ..self }.evaluate(node, None)?;
+        self.count_seen(&found.documents)
+    }
+
+    /// How many of these documents belong to the results of this query.
+    pub(crate) fn count_seen(self, documents: &RoaringBitmap) -> Outcome<usize> {
+        self.budget.spend(documents.len() as usize * DOCUMENT_STEPS)?;
+        Ok(documents.iter().filter(|id| self.sees(*id)).count())
+    }
+
+    /// The value of a document's PAYLOAD_FIELD.
+    pub(crate) fn payload_of(self, id: DocumentId) -> Outcome<Option<Value>> {
+        let (definition, context) = (&self.index.definition, Context::of_entry(0, self.now_ms, 0));
+        let source = self.index.document(id).source(definition, &context);
+        definition.payload_field.as_ref().map_or(Ok(None), |location| source.load(location))
     }
 
     /// Whether a document belongs to the results of this query.

@@ -27,12 +27,16 @@ const STEP_KEYS: usize = 16;
 const STEP_BYTES: usize = 4 << 10;
 /// A new index of a keyspace with few keys gets its first steps at once, so that a transaction can use it.
 const FIRST_STEPS: usize = 32;
+/// How many scans take turns.
+const COMPARED_BUILDS_MAX: usize = 64;
 
 /// The scan that builds an index.
 #[derive(Clone, Copy)]
 pub(crate) struct Build {
     next: ScanPosition,
     pub(crate) scanned_count: usize,
+    /// The size of the values that the scan has indexed.
+    indexed_bytes: usize,
 }
 
 /// An index, and its scan unless the index is complete.
@@ -137,7 +141,12 @@ impl IndexWork {
             let mut fields = entry.index.fields.iter().enumerate();
             fields.find_map(|(at, field)| Some(Step::Link(at, field.vectors()?.plan()?)))
         };
-        first(&|entry| entry.build.map(|_| Step::Scan))
+        // The scan that has indexed the least goes first, so that a small index does not wait for a large one.
+        let builds = indexes.busy.iter().filter_map(|name| Some((indexes.entries[name].build?.indexed_bytes, name)));
+        builds
+            .take(COMPARED_BUILDS_MAX)
+            .min()
+            .map(|(_, name)| Self { index: Arc::clone(name), step: Step::Scan })
             .or_else(|| first(&|entry| entry.index.has_dropped().then_some(Step::RemoveDropped)))
             .or_else(|| first(&link))
             .or_else(|| {
@@ -189,7 +198,8 @@ impl Entry {
     }
 
     fn new(index: Index, keyspace: &Keyspace, catalog: &Catalog, room_bytes: &mut usize) -> Arc<Self> {
-        let mut entry = Self { index, build: Some(Build { next: ScanPosition::START, scanned_count: 0 }) };
+        let mut entry =
+            Self { index, build: Some(Build { next: ScanPosition::START, scanned_count: 0, indexed_bytes: 0 }) };
         if keyspace.count_to_index() * catalog.names().len() <= FIRST_STEPS * STEP_KEYS {
             for _ in 0..FIRST_STEPS {
                 // Without memory the index stays incomplete, so further steps would only hold up the shard.
@@ -203,7 +213,7 @@ impl Entry {
 
     /// Indexes the next few keys.
     fn scan(&mut self, keyspace: &Keyspace, room_bytes: &mut usize) {
-        let Some(Build { next, mut scanned_count }) = self.build else { return };
+        let Some(Build { next, mut scanned_count, indexed_bytes }) = self.build else { return };
         let ((keys, mut next), mut bytes) = (keyspace.scan_to_index(next, STEP_KEYS), 0);
         for same in keys.chunk_by(|one, other| one.0 == other.0) {
             if bytes >= STEP_BYTES {
@@ -219,7 +229,7 @@ impl Entry {
                 }
             }
         }
-        self.build = next.map(|next| Build { next, scanned_count });
+        self.build = next.map(|next| Build { next, scanned_count, indexed_bytes: indexed_bytes + bytes });
     }
 }
 

@@ -3,21 +3,27 @@
 //! The parser substitutes parameters and checks fields against the schema, so a tree needs only an index to run.
 
 mod clauses;
+mod expanders;
 mod explain;
 mod parser;
 mod scanner;
 mod vectors;
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use aggregation::Value;
 use keyspace::Position;
+use module_api::Outcome;
 
 pub(crate) use self::clauses::{circle, numeric_range};
+pub(crate) use self::expanders::Expanders;
 pub(crate) use self::explain::explain;
 pub(crate) use self::parser::parse;
 use crate::analysis::StopWords;
 use crate::definition::{Definition, FieldMask};
+use crate::error::bad_query;
 use crate::vector::Vector;
 
 /// The values of PARAMS, by name.
@@ -44,6 +50,8 @@ pub(crate) struct Node {
     pub(crate) clause: Clause,
     pub(crate) weight: f64,
     pub(crate) proximity: Proximity,
+    /// For a word: the attribute `$phonetic` of the nearest clause that has one.
+    pub(crate) phonetic: Option<bool>,
 }
 
 /// How near to each other the words of an intersection must be.
@@ -96,11 +104,18 @@ pub(crate) enum PatternKind {
     Fuzzy(usize),
 }
 
-/// Each bound has a number, and whether the number is excluded.
 #[derive(Clone, Copy)]
 pub(crate) struct NumericRange {
-    pub(crate) min: (f64, bool),
-    pub(crate) max: (f64, bool),
+    pub(crate) min: Bound,
+    pub(crate) max: Bound,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Bound {
+    pub(crate) number: f64,
+    /// An integer that `number` may have rounded.
+    integer: Option<i128>,
+    pub(crate) is_excluded: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -126,7 +141,7 @@ pub(crate) struct VectorQuery {
 
 impl From<Clause> for Node {
     fn from(clause: Clause) -> Self {
-        Self { clause, weight: 1.0, proximity: Proximity::default() }
+        Self { clause, weight: 1.0, proximity: Proximity::default(), phonetic: None }
     }
 }
 
@@ -136,6 +151,32 @@ impl Node {
             Clause::And(children) | Clause::Or(children) => children,
             Clause::Not(child) | Clause::Optional(child) => std::slice::from_ref(child),
             _ => &[],
+        }
+    }
+
+    /// Gives the attribute `$phonetic` to the words that have none.
+    fn set_phonetic(&mut self, is_phonetic: bool, definition: &Definition) -> Outcome {
+        match &mut self.clause {
+            Clause::And(children) | Clause::Or(children) => {
+                children.iter_mut().try_for_each(|child| child.set_phonetic(is_phonetic, definition))
+            }
+            Clause::Not(child) | Clause::Optional(child) => child.set_phonetic(is_phonetic, definition),
+            Clause::Word(_, fields)
+                if *self.phonetic.get_or_insert(is_phonetic)
+                    && definition.text_fields(|field| field.is_phonetic) & *fields == 0 =>
+            {
+                Err(bad_query("field does not support phonetics"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The words of the node and its descendants, in the order of the query.
+    pub(crate) fn words(&self) -> Vec<(&[u8], FieldMask)> {
+        match &self.clause {
+            Clause::Word(word, fields) => vec![(word, *fields)],
+            Clause::Phrase(words, fields) => words.iter().map(|word| (&word[..], *fields)).collect(),
+            _ => self.children().iter().flat_map(Self::words).collect(),
         }
     }
 
@@ -161,12 +202,41 @@ impl Query {
 }
 
 impl NumericRange {
-    /// `None` if no number is in the range.
+    /// The doubles of the numbers in the range. `None` if there are none. A bound for which [`Bound::may_round`] holds is
+    /// always among them.
     pub(crate) fn inclusive(self) -> Option<RangeInclusive<f64>> {
-        let is_beyond_infinity = self.min == (f64::INFINITY, true) || self.max == (f64::NEG_INFINITY, true);
-        let min = if self.min.1 { self.min.0.next_up() } else { self.min.0 };
-        let max = if self.max.1 { self.max.0.next_down() } else { self.max.0 };
+        let [min, max] = [self.min, self.max].map(|bound| (bound.number, bound.is_excluded && !bound.may_round()));
+        let is_beyond_infinity = min == (f64::INFINITY, true) || max == (f64::NEG_INFINITY, true);
+        let min = if min.1 { min.0.next_up() } else { min.0 };
+        let max = if max.1 { max.0.next_down() } else { max.0 };
         (min <= max && !is_beyond_infinity).then_some(min..=max)
+    }
+
+    /// Whether a number is in the range, by all its digits.
+    pub(crate) fn contains(self, number: &Value) -> bool {
+        let is_inside = |bound: Bound, side: Ordering| {
+            let order = number.compare(&bound.integer.map_or(Value::Number(bound.number), Value::integer));
+            order == side || order.is_eq() && !bound.is_excluded
+        };
+        is_inside(self.min, Ordering::Greater) && is_inside(self.max, Ordering::Less)
+    }
+}
+
+impl Bound {
+    const fn of(number: f64) -> Self {
+        Self { number, integer: None, is_excluded: false }
+    }
+
+    fn parse(text: &[u8]) -> Option<Self> {
+        Some(match Value::parse_number(text)? {
+            Value::BigInteger(integer) => Self { integer: Some(*integer), ..Self::of(*integer as f64) },
+            other => Self::of(other.to_number()?),
+        })
+    }
+
+    /// Whether several integers of 64 bits have the double of this bound.
+    pub(crate) fn may_round(self) -> bool {
+        ((1_u64 << f64::MANTISSA_DIGITS) as f64..=u64::MAX as f64).contains(&self.number.abs())
     }
 }
 

@@ -78,6 +78,14 @@ impl<'a> Source<'a> {
         Ok((!matches.is_empty()).then(|| Value::text(JsonValue::array_text(&matches))))
     }
 
+    /// The values of a NUMERIC field, with all digits of their integers.
+    pub(crate) fn numbers(self, field: &Field) -> Outcome<Vec<Value>> {
+        Ok(match (self, &field.location.path) {
+            (Self::Json(root), Some(path)) => flattened(&path.select(root)?).map(to_value).collect(),
+            _ => Vec::from_iter(self.load(&field.location)?.map(|value| typed(value, field))),
+        })
+    }
+
     /// The value by which a field sorts. Of a JSON array it is the first element that is not null.
     pub(crate) fn sort_value(self, field: &Field) -> Option<Value> {
         let value = match self {

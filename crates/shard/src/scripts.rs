@@ -30,7 +30,7 @@ use scripting::{Dialect, Libraries, Library, Manifests};
 use search::Catalog;
 use wasm_modules::Modules;
 
-use crate::entry::{SCRIPTS_FORMAT, SEMANTICS_FORMAT};
+use crate::entry::{CORRECTIONS_FORMAT, SCRIPTS_FORMAT, SEMANTICS_FORMAT};
 
 pub use callers::{Caller, CallerRules};
 pub(crate) use callers::{NO_RULES, take_caller};
@@ -177,7 +177,11 @@ impl Functions {
     /// The oldest entry format whose readers can load these libraries and indexes.
     pub fn format(&self) -> u8 {
         let needs_v2 = self.libraries.iter().any(|library| library.only_dialect == Some(Dialect::V2));
-        if needs_v2 { SEMANTICS_FORMAT } else { Self::format_of(&self.payload) }
+        match () {
+            () if !self.indexes.is_known_to_0_3() => CORRECTIONS_FORMAT,
+            () if needs_v2 => SEMANTICS_FORMAT,
+            () => Self::format_of(&self.payload),
+        }
     }
 
     /// The oldest entry format whose readers can decode a payload.

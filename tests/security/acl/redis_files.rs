@@ -34,9 +34,9 @@ fn files_with_comments_and_foreign_rules_load_and_are_saved() {
     let mut server = Server::start(&["--aclfile", path.to_str().expect("a path of text")]);
     assert_shop(server.client());
     let mut client = server.client();
-    fill(&mut client, &["ACL SETUSER other -ft.synupdate", "ACL SAVE", "ACL DELUSER shop", "ACL LOAD"]);
+    fill(&mut client, &["ACL SETUSER other -ft.sugdel", "ACL SAVE", "ACL DELUSER shop", "ACL LOAD"]);
     assert_shop(server.client());
-    for rules in ["+ft.sugadd +graph.query -cluster|flushslot", "-ft.synupdate"] {
+    for rules in ["+ft.sugadd +graph.query -cluster|flushslot", "-ft.sugdel"] {
         let warning = format!("have no effect, because Cairn lacks their commands: {rules}");
         wait_for(&warning, || server.process().output().contains(&warning).then_some(()));
     }

@@ -184,7 +184,7 @@ fn a_key_in_a_language_that_only_redis_has_is_indexed_and_reported() {
     let mut client = Client::new(Settings::new([0, 11]));
     let mut run = |line: &str| client.call(&quoting::words(line));
     run("FT.CREATE i LANGUAGE_FIELD language SCHEMA n NUMERIC t TEXT");
-    for (key, language) in [("a", "german"), ("b", "Greek"), ("c", "klingon")] {
+    for (key, language) in [("a", "german"), ("b", "Chinese"), ("c", "klingon")] {
         run(&format!("HSET {key} t word language {language}"));
     }
     assert_eq!(elements(run("FT.SEARCH i word LIMIT 0 0")), [Value::Integer(3)]);
@@ -192,7 +192,31 @@ fn a_key_in_a_language_that_only_redis_has_is_indexed_and_reported() {
     info.find(|name| name.as_bytes() == Some(b"Index Errors")).unwrap();
     let errors = elements(info.next().unwrap());
     assert_eq!(errors[1], Value::Integer(1));
-    assert_eq!([text(&errors[3]), text(&errors[5])], ["the language greek is not supported: indexed as english", "b"]);
+    assert_eq!(
+        [text(&errors[3]), text(&errors[5])],
+        ["the language chinese is not supported: indexed as english", "b"]
+    );
+}
+
+#[test]
+fn a_small_index_is_built_before_a_large_one() {
+    let mut client = Client::new(Settings::new([0, 11]));
+    client.index_steps = 0;
+    for number in 0..2000 {
+        client.call(&quoting::words(&format!("HSET large:{number} t {}", "word-".repeat(1000))));
+    }
+    for line in [
+        "HSET small:1 t word",
+        "FT.CREATE a PREFIX 1 large: SCHEMA t TEXT",
+        "FT.CREATE b PREFIX 1 small: SCHEMA t TEXT",
+    ] {
+        client.call(&quoting::words(line));
+    }
+    client.index_steps = 200;
+    client.call(&quoting::words("EXISTS small:1"));
+    client.index_steps = 0;
+    assert_eq!(elements(client.call(&quoting::words("FT.SEARCH b word LIMIT 0 0"))), [Value::Integer(1)]);
+    assert!(matches!(client.call(&quoting::words("FT.SEARCH a word")), Value::Error(_)));
 }
 
 #[test]

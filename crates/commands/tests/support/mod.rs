@@ -88,8 +88,8 @@ impl Client {
                 Handler::Node(NodeCommand::IndexChange) => match self.catalog.changed(arguments) {
                     Ok(catalog) => {
                         search::define_indexes(&mut self.keyspace, &catalog);
+                        catalog.write_reply(&self.catalog, arguments, &mut reply);
                         self.catalog = catalog;
-                        reply.ok();
                     }
                     Err(error) => reply.error(error.to_string()),
                 },

@@ -17,7 +17,7 @@ use crate::functions::current_functions;
 const LISTED_KEYS: usize = 200_000;
 const DELETED_KEYS: usize = 1000;
 
-const NEEDS_UPGRADE: &str = "ERR search needs a newer version on some node, or hold-formats is set";
+const NEEDS_UPGRADE: &str = "ERR this feature of search needs a newer version on some node, or hold-formats is set";
 const CHANGED: &str = "ERR another client has changed the index while its documents were deleted";
 const NOT_READABLE: &str = "NOPERM this user may not read all keys of the index, and so may not change it";
 const NOT_DELETABLE: &str = "NOPERM this user may not delete all documents of the index";
@@ -26,7 +26,7 @@ const NOT_DELETABLE: &str = "NOPERM this user may not delete all documents of th
 type Step<T = ()> = Result<T, Vec<u8>>;
 
 impl Connection {
-    /// Runs FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.DROP or a command about an alias.
+    /// Runs FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.DROP or a command about an alias, synonyms or a dictionary.
     pub(super) async fn change_indexes(&mut self, raw: &[u8]) {
         let mut ranges = ArgumentRanges::default();
         let command = parse_stored(raw, &mut ranges).expect("it was a command that decoded");
@@ -37,10 +37,8 @@ impl Connection {
             Some(index) => self.drop_with_documents(index).await,
             None => self.change_catalog(&command.iter().collect::<Vec<_>>()).await,
         };
-        match outcome {
-            Ok(()) => self.exchange.reply.ok(),
-            Err(reply) => self.exchange.reply.raw(&reply),
-        }
+        let (Ok(reply) | Err(reply)) = outcome;
+        self.exchange.reply.raw(&reply);
     }
 
     /// Refuses to change an index unless the user may read all keys with its prefixes.
@@ -64,17 +62,23 @@ impl Connection {
         Ok(())
     }
 
-    async fn change_catalog(&mut self, words: &[&[u8]]) -> Step {
+    /// Returns the encoded reply.
+    async fn change_catalog(&mut self, words: &[&[u8]]) -> Step<Vec<u8>> {
         if self.session.forwards_definitions() {
-            return value_of(self.session.call_shards(words, plan::without_keys, Effect::Unstored).await).map(drop);
+            let reply = self.session.call_shards(words, plan::without_keys, Effect::Unstored).await;
+            return value_of(reply.clone()).map(|_| reply);
         }
         let (mut raw, mut ranges) = (Vec::new(), ArgumentRanges::default());
         resp::write_command(&mut raw, words.to_vec());
         let command = parse_stored(&raw, &mut ranges).expect("just written");
-        self.propose_catalog(|catalog| catalog.changed(command).map_err(error)).await
+        let [before, after] = self.propose_catalog(|catalog| catalog.changed(command).map_err(error)).await?;
+        let mut reply = resp::Reply::new(resp::Protocol::Resp2);
+        after.write_reply(&before, command, &mut reply);
+        Ok(reply.into_bytes())
     }
 
-    async fn propose_catalog(&mut self, change: impl Fn(&Catalog) -> Step<Catalog>) -> Step {
+    /// Returns the catalog before and after the change.
+    async fn propose_catalog(&mut self, change: impl Fn(&Catalog) -> Step<Catalog>) -> Step<[Catalog; 2]> {
         for _ in 0..TRIES_MAX {
             let control = &self.io.node.control;
             let current = current_functions(&self.io.node, &self.session.replica).map_err(error)?;
@@ -87,7 +91,7 @@ impl Connection {
                 control::agree_on_formats(control, &self.session.replica).await;
             }
             match self.propose_functions(&next).await {
-                ProposalOutcome::Accepted => return Ok(()),
+                ProposalOutcome::Accepted => return Ok([current.indexes.clone(), next.indexes]),
                 ProposalOutcome::Changed => (),
                 ProposalOutcome::Refused(reply) => return Err(reply),
             }
@@ -97,7 +101,7 @@ impl Connection {
 
     /// Deletes the documents with ordinary commands, so that no shard is blocked. The index goes last, so the client can
     /// repeat a command that has failed.
-    async fn drop_with_documents(&mut self, index: &[u8]) -> Step {
+    async fn drop_with_documents(&mut self, index: &[u8]) -> Step<Vec<u8>> {
         if !self.session.proxy.is_proxy_client() && self.io.node.control.cluster().is_none() {
             self.session.replica.shard.refusal().map_or(Ok(()), |why| Err(error(why.error())))?;
         }
@@ -176,7 +180,7 @@ impl Connection {
                 return Ok(());
             }
         }
-        self.propose_catalog(|_| Ok(Catalog::default())).await
+        self.propose_catalog(|catalog| Ok(catalog.without_indexes())).await.map(drop)
     }
 }
 

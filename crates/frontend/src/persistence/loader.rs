@@ -89,10 +89,11 @@ impl Loader {
         if indexes.commands() == self.functions.indexes.commands() {
             return Ok(());
         }
-        if !indexes.is_empty() && !self.control.home().shard.formats.allows(SEMANTICS_FORMAT) {
+        let next = self.functions.with_indexes(indexes.clone());
+        if !indexes.is_empty() && !self.control.home().shard.formats.allows(next.format()) {
             return Err(OLD_SEARCH);
         }
-        self.functions = self.functions.with_indexes(indexes.clone());
+        self.functions = next;
         self.are_functions_changed = true;
         Ok(())
     }

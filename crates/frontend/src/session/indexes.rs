@@ -22,7 +22,8 @@ impl Session {
 
     /// Whether a command is a FLUSHALL or a FLUSHDB after which indexes may have to be dropped, as in Redis.
     pub(super) fn flushes_indexes(&self, spec: &Spec) -> bool {
-        let has_indexes = || current_functions(&self.node, &self.replica).is_ok_and(|all| !all.indexes.is_empty());
+        let has_indexes =
+            || current_functions(&self.node, &self.replica).is_ok_and(|all| all.indexes.names().len() > 0);
         spec.flushes()
             && (spec.database_use == DatabaseUse::FlushAll || self.context.database() == 0)
             && !self.multi.is_open()

@@ -30,6 +30,8 @@ fn commands_may_arrive_twice() {
         (&[CREATE, "FT.ALIASADD x a", "_FT._ALIASDELIFX x", "FT.ALIASDEL a"], &[CREATE]),
         (&[CREATE, "FT.ALIASADD x a", "_FT._DROPINDEXIFX x _FORCEKEEPDOCS"], &[]),
         (&["FT.CREATE b SCHEMA t TAG", "SELECT 3", "FLUSHDB", CREATE], &[CREATE]),
+        (&[CREATE, "_FT.SYNUPDATE a g car", "_FT.SYNUPDATE a g Auto"], &[CREATE, "FT.SYNUPDATE a g auto car"]),
+        (&["_FT.DICTADD d a b", "_FT.DICTDEL d a"], &["FT.DICTADD d b"]),
         (&["MULTI", CREATE, "EXEC", "MULTI", "FLUSHALL"], &[CREATE]),
         (
             &["FT.CREATE a PREFIX 1 skipinitialscan SKIPINITIALSCAN SCHEMA t TEXT"],
@@ -68,8 +70,8 @@ fn a_repeated_batch_does_not_drop_the_index_that_an_alias_has_moved_to() {
 fn an_index_is_refused_as_a_whole() {
     for (lines, reason) in [
         (&["FT.CREATE a SCHEMA s GEOSHAPE", "FT.ALIASADD x a", "FT.ALTER a SCHEMA ADD t TAG"][..], "GEOSHAPE"),
-        (&[CREATE, "FT.ALIASADD x a", "FT.ALTER x SCHEMA ADD p TEXT PHONETIC dm:en"], "PHONETIC"),
-        (&[CREATE, "_FT.SYNUPDATE a group car auto"], "synonyms"),
+        (&[CREATE, "FT.ALIASADD x a", "FT.ALTER x SCHEMA ADD p GEOSHAPE"], "GEOSHAPE"),
+        (&["FT.CREATE a TEMPORARY 5 SCHEMA t TEXT", "_FT.SYNUPDATE a group car auto"], "TEMPORARY"),
     ] {
         let indexes = of(lines);
         let why = indexes.check(false).unwrap_err();
@@ -92,6 +94,6 @@ fn shards_must_agree_on_the_meaning_of_a_definition() {
     for other in [&["FT.CREATE a SCHEMA t TEXT NOSTEM"][..], &["FT.CREATE x SCHEMA t TEXT"]] {
         assert!(all.add_shard(&of(other)).unwrap_err().contains("different definitions"));
     }
-    all.add_shard(&of(&[CREATE, "FT.SYNUPDATE a group car"])).unwrap();
+    all.add_shard(&of(&[CREATE, "FT.ALTER a SCHEMA ADD s GEOSHAPE"])).unwrap();
     assert!(all.catalog.is_empty() && all.check(false).is_err());
 }

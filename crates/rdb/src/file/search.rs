@@ -9,8 +9,12 @@
 //! field:   name | optional path (18) | type | options | sort position | what its type has
 //! ```
 //!
+//! The dictionaries follow the keys, with the type `scdtype00`: count | (name | count | (word | score) ...) ...
+//!
 //! A number in brackets is the first encoding version that has the part. The commands also have the options that Cairn
 //! refuses, so that the code that runs them can name the reason.
+
+use std::collections::BTreeMap;
 
 use keyspace::Field;
 
@@ -18,6 +22,7 @@ use crate::input::{Input, Read, bad};
 use crate::module::{ModuleId, read_field};
 
 const TYPE_NAME: &str = "ft_index0";
+const DICTIONARY_TYPE_NAME: &str = "scdtype00";
 const VERSIONS: std::ops::RangeInclusive<u16> = 17..=27;
 const DAMAGED: &str = "the definition of a search index is damaged";
 
@@ -72,14 +77,16 @@ const LANGUAGES: &str = "english arabic basque catalan chinese danish dutch finn
 pub(super) fn index_commands(data: &[u8]) -> Read<Option<Vec<Vec<u8>>>> {
     let mut input = Input::new(data);
     let id = ModuleId::read(&mut input)?;
-    if id.name() != TYPE_NAME || !VERSIONS.contains(&id.version()) {
-        return Ok(None);
-    }
+    let read_one = match id.name().as_str() {
+        TYPE_NAME if VERSIONS.contains(&id.version()) => IndexReader::index,
+        DICTIONARY_TYPE_NAME if id.version() == 1 => IndexReader::dictionary,
+        _ => return Ok(None),
+    };
     let mut reader = IndexReader { input, version: id.version(), commands: Vec::new() };
     // The first integer says whether the data comes before or after the keys.
     reader.skip(1)?;
     for _ in 0..reader.integer()? {
-        reader.index()?;
+        read_one(&mut reader)?;
     }
     if read_field(&mut reader.input)?.is_some() { bad(DAMAGED) } else { Ok(Some(reader.commands)) }
 }
@@ -142,9 +149,12 @@ impl IndexReader<'_> {
         }
         create.add("SCHEMA");
         self.push(create.0.iter().chain(&schema.0).map(Vec::as_slice).collect());
-        // One synonym is enough to have the index refused.
-        if let Some((term, group)) = synonyms.iter().find_map(|(term, groups)| Some((term, groups.first()?))) {
-            self.push(vec![b"FT.SYNUPDATE", &name, group, term]);
+        let mut groups = BTreeMap::<&[u8], Vec<&[u8]>>::new();
+        for (term, names) in &synonyms {
+            names.iter().for_each(|group| groups.entry(group).or_default().push(term));
+        }
+        for (group, terms) in groups {
+            self.push([vec![&b"FT.SYNUPDATE"[..], &name, group, b"SKIPINITIALSCAN"], terms].concat());
         }
         for alias in self.list(Self::text)? {
             self.push(vec![b"FT.ALIASUPDATE", &alias, &name]);
@@ -234,7 +244,7 @@ impl IndexReader<'_> {
         let name = match algorithm {
             FLAT => self.skip(u8::from(self.version < 25)).map(|()| "FLAT"),
             HNSW => self.graph(&mut options).map(|()| "HNSW"),
-            VAMANA => self.skip(5).and_then(|()| self.double()).map(|_| "SVS-VAMANA"),
+            VAMANA => self.vamana(&mut options).map(|()| "SVS-VAMANA"),
             _ => bad("a search index with an unknown algorithm for vectors"),
         };
         schema.add_list(name?, options.0);
@@ -254,6 +264,28 @@ impl IndexReader<'_> {
         }
         // Whether results are ranked again, which concerns only indexes on disk.
         self.skip(u8::from(self.version >= 27))
+    }
+
+    /// Reads the options of SVS-VAMANA, apart from those of its compression.
+    fn vamana(&mut self, options: &mut Words) -> Read<()> {
+        for name in [None, Some("GRAPH_MAX_DEGREE"), Some("CONSTRUCTION_WINDOW_SIZE"), None, Some("SEARCH_WINDOW_SIZE")]
+        {
+            if let (value @ 1.., Some(name)) = (self.integer()?, name) {
+                options.add_option(name, value.to_string());
+            }
+        }
+        let epsilon = self.double()?;
+        if epsilon > 0.0 {
+            options.add_option("EPSILON", epsilon.to_string());
+        }
+        Ok(())
+    }
+
+    fn dictionary(&mut self) -> Read<()> {
+        let name = self.text()?;
+        let words = self.list(|reader| reader.text().and_then(|word| reader.double().map(|_| word)))?;
+        self.push([&b"FT.DICTADD"[..], &name].into_iter().chain(words.iter().map(Vec::as_slice)).collect());
+        Ok(())
     }
 
     fn push(&mut self, words: Vec<&[u8]>) {

@@ -14,16 +14,24 @@ impl Catalog {
         self.get(name).ok().map(|definition| &definition.name[..])
     }
 
-    /// Removes an alias, or an index with its aliases.
+    /// Removes an alias, or an index with its aliases and synonyms.
     pub fn forget(&mut self, name: &[u8]) {
+        Arc::make_mut(&mut self.synonyms).remove(name);
         Arc::make_mut(&mut self.definitions).remove(name);
         Arc::make_mut(&mut self.aliases).retain(|alias, index| alias != name && index != name);
+    }
+
+    /// Removes what `earlier` has, and `later` lacks or defines differently.
+    pub fn forget_changes(&mut self, earlier: &Self, later: &Self) {
+        earlier.differences(later).for_each(|name| self.forget(name));
+        self.dictionaries = self.dictionaries.without(&earlier.dictionaries.without(&later.dictionaries)).into();
     }
 
     /// The indexes and aliases that `other` lacks, or defines differently.
     pub fn differences<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a [u8]> {
         let indexes = self.definitions.iter().filter(|(name, definition)| {
             other.definitions.get(*name).is_none_or(|other| !is_equivalent(definition, other))
+                || self.synonyms.get(*name) != other.synonyms.get(*name)
         });
         let aliases = self.aliases.iter().filter(|(alias, index)| other.aliases.get(*alias) != Some(index));
         indexes.map(|(name, _)| &name[..]).chain(aliases.map(|(alias, _)| &alias[..]))
@@ -35,6 +43,7 @@ impl Catalog {
     }
 
     /// This catalog with the indexes and aliases of `other`, which wins conflicts. A replaced index keeps its aliases.
+    /// Dictionaries get the words of both.
     #[must_use]
     pub fn with(&self, other: &Self) -> Self {
         let mut all = self.clone();
@@ -42,11 +51,15 @@ impl Catalog {
             if let Some(definition) = other.definitions.get(name) {
                 Arc::make_mut(&mut all.aliases).remove(name);
                 Arc::make_mut(&mut all.definitions).insert(name.to_vec(), Arc::clone(definition));
+                let synonyms = Arc::make_mut(&mut all.synonyms);
+                synonyms.remove(name);
+                synonyms.extend(other.synonyms.get(name).map(|own| (name.to_vec(), Arc::clone(own))));
             } else {
                 all.forget(name);
                 Arc::make_mut(&mut all.aliases).insert(name.to_vec(), other.aliases[name].clone());
             }
         }
+        other.dictionaries.iter().for_each(|(name, words)| Arc::make_mut(&mut all.dictionaries).add(name, words));
         all
     }
 
@@ -62,6 +75,7 @@ impl Catalog {
 impl PartialEq for Catalog {
     fn eq(&self, other: &Self) -> bool {
         self.differences(other).chain(other.differences(self)).next().is_none()
+            && self.dictionaries == other.dictionaries
     }
 }
 
@@ -79,9 +93,19 @@ fn is_equivalent(one: &Definition, other: &Definition) -> bool {
 
 fn rules(of: &Definition) -> impl PartialEq {
     let stop_words = if let StopWords::Listed(words) = &of.stop_words { Some(words) } else { None };
-    let locations = [&of.language_field, &of.score_field].map(|at| at.as_ref().map(|at| &at.text));
+    let locations = [&of.language_field, &of.score_field, &of.payload_field].map(|at| at.as_ref().map(|at| &at.text));
     let filter = of.filter.as_ref().map(|filter| &filter.text);
-    (of.key_type, &of.prefixes, filter, of.language, of.score, locations, stop_words, of.indexes_all)
+    (
+        of.key_type,
+        &of.prefixes,
+        filter,
+        of.language,
+        of.score,
+        locations,
+        stop_words,
+        of.indexes_all,
+        of.options.contains(&"NOFREQS"),
+    )
 }
 
 fn meaning(of: &Field) -> impl PartialEq {
@@ -91,7 +115,7 @@ fn meaning(of: &Field) -> impl PartialEq {
         FieldKind::Vector { space, graph } => (None, None, Some((space, graph))),
         FieldKind::Numeric | FieldKind::Geo => (None, None, None),
     };
-    let storage = [of.is_sortable, of.is_unnormalized, of.is_indexed, of.has_suffix_trie];
-    let matching = [of.is_case_sensitive, of.is_stemmed, of.indexes_empty, of.indexes_missing];
+    let storage = [of.is_sortable, of.is_unnormalized, of.is_indexed, of.has_suffix_trie, of.is_vamana];
+    let matching = [of.is_case_sensitive, of.is_stemmed, of.is_phonetic, of.indexes_empty, of.indexes_missing];
     (&of.name, &of.location.text, of.kind.name(), options, storage, matching)
 }

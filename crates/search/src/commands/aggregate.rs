@@ -25,18 +25,18 @@ const CURSOR_IDLE_MS_MAX: usize = 300_000;
 /// The key of a part that has rows instead of the output of a pipeline.
 const NEAREST_ROWS: &[u8] = b"nearest";
 
-struct Request<'a> {
-    index: &'a [u8],
-    text: &'a [u8],
-    options: QueryOptions<'a>,
+pub(super) struct Request<'a> {
+    pub(super) index: &'a [u8],
+    pub(super) text: &'a [u8],
+    pub(super) options: QueryOptions<'a>,
     pipeline: Pipeline,
     adds_scores: bool,
     /// WITHCURSOR: the rows of a page, and how long the cursor may be idle in ms.
-    cursor: Option<(usize, usize)>,
+    pub(super) cursor: Option<(usize, usize)>,
 }
 
 impl<'a> Request<'a> {
-    fn parse(args: &mut Args<'a>) -> Outcome<Self> {
+    pub(super) fn parse(args: &mut Args<'a>) -> Outcome<Self> {
         let (index, count, text) = (args.bytes()?, args.remaining(), args.bytes()?);
         let (options, pipeline) = (QueryOptions::default(), Pipeline::default());
         let mut request = Self { index, text, options, pipeline, adds_scores: false, cursor: None };
@@ -45,7 +45,8 @@ impl<'a> Request<'a> {
                 _ if request.pipeline.parse_step(args)? => (),
                 _ if args.keyword("ADDSCORES") => request.adds_scores = true,
                 _ if args.keyword("WITHCURSOR") => request.cursor = Some(parse_cursor(args)?),
-                option @ ("RETURN" | "SUMMARIZE" | "HIGHLIGHT" | "WITHSCORES" | "WITHSORTKEYS" | "NOCONTENT") => {
+                option @ ("RETURN" | "SUMMARIZE" | "HIGHLIGHT" | "WITHSCORES" | "WITHSORTKEYS" | "WITHPAYLOADS"
+                | "NOCONTENT") => {
                     return Err(bad_arguments(format!("{option} is not supported on FT.AGGREGATE")));
                 }
                 _ => request.options.parse_option(args, count - args.remaining())?,

@@ -12,7 +12,7 @@ use crate::arguments::OptionValues;
 use crate::definition::{FieldKind, KeyType};
 use crate::error::{bad_query, over_limit, shown};
 use crate::execution::Searcher;
-use crate::index::text::{TermId, stem_term};
+use crate::index::text::{TermId, phonetic_term, stem_term};
 
 /// The longest tag or separator.
 const MARK_BYTES_MAX: usize = 256;
@@ -85,8 +85,8 @@ impl<'a> Markup<'a> {
             Ok(None)
         } else if definition.key_type == KeyType::Json {
             Err(bad_query("HIGHLIGHT/SUMMARIZE is not supported with JSON indexes"))
-        } else if definition.options.contains(&"NOHL") {
-            Err(bad_query("Cannot use HIGHLIGHT/SUMMARIZE because NOHL was specified at index level"))
+        } else if let Some(option) = ["NOOFFSETS", "NOHL"].iter().find(|option| definition.options.contains(option)) {
+            Err(bad_query(format!("Cannot use HIGHLIGHT/SUMMARIZE because {option} was specified at index level")))
         } else if let Some(name) = named.find(|name| definition.field(name).is_none()) {
             Err(bad_query(format!("Property `{}` is not in schema", shown(name))))
         } else {
@@ -117,12 +117,13 @@ impl Highlighter<'_> {
             return None;
         }
         let is_term = |term: &[u8]| index.text.ids.get(term).is_some_and(|id| self.terms.contains(id));
-        let language = self.searcher.language.filter(|_| field.is_stemmed);
+        let language = self.searcher.expanders.language.filter(|_| field.is_stemmed);
         let is_match = |word: &[u8]| {
             is_term(word)
                 || language
                     .and_then(|language| language.indexed_stem(word))
                     .is_some_and(|stem| is_term(&stem_term(&stem)))
+                || field.is_phonetic && phonetic_term(word).is_some_and(|sound| is_term(&sound))
         };
         let words: Vec<Word> =
             tokens(text, StopWords::NONE).map(|token| (token.range, is_match(&token.word))).collect();

@@ -1,4 +1,4 @@
-//! FT._LIST, FT.TAGVALS, FT.EXPLAIN and FT.EXPLAINCLI. The part of each is a sequence of texts.
+//! The commands that list names or words, and FT.EXPLAIN. The part of each is a sequence of texts.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,21 +10,24 @@ use resp::Reply;
 use super::options::QueryOptions;
 use super::part::{PartReader, PartWriter};
 use super::search::Request;
-use super::view::{find, with_searcher};
+use super::view::{catalog, find, with_searcher};
+use crate::error::no_index;
 use crate::execution::DOCUMENT_STEPS;
 use crate::index::ValueIndex;
-use crate::indexes::Indexes;
 use crate::query::explain;
 
 pub(super) const LIST: Query = Query { collect: collect_names, write: write_names };
-pub(super) const TAG_VALUES: Query = Query { collect: collect_tags, write: write_tags };
+pub(super) const TAG_VALUES: Query = Query { collect: collect_tags, write: write_set };
+pub(super) const ALIASES: Query = Query { collect: collect_aliases, write: write_set };
+pub(super) const DICTIONARY: Query = Query { collect: collect_words, write: write_set };
+pub(super) const SYNONYMS: Query = Query { collect: collect_synonyms, write: write_synonyms };
 pub(super) const EXPLAIN: Query = Query { collect: collect_lines, write: write_text };
 pub(super) const EXPLAIN_CLI: Query = Query { collect: collect_lines, write: write_lines };
 
 fn collect_names(keyspace: &Keyspace, args: &mut Args<'_>, _: &Context, records: &mut Records<'_>) -> Outcome {
     args.end()?;
     let mut part = PartWriter::default();
-    keyspace.indexes::<Indexes>().iter().flat_map(|indexes| indexes.catalog.names()).for_each(|name| part.text(name));
+    catalog(keyspace).names().for_each(|name| part.text(name));
     records.push(part.into_record())
 }
 
@@ -57,17 +60,67 @@ fn collect_tags(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, rec
     records.push(part.into_record())
 }
 
-fn write_tags(_: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply: &mut Reply) -> Outcome {
-    let tags: BTreeSet<_> = texts(records)?.into_iter().collect();
-    reply.set(tags.len());
-    tags.iter().for_each(|tag| reply.bulk(tag));
+fn write_set(_: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply: &mut Reply) -> Outcome {
+    let texts: BTreeSet<_> = texts(records)?.into_iter().collect();
+    reply.set(texts.len());
+    texts.iter().for_each(|text| reply.bulk(text));
+    Ok(())
+}
+
+fn collect_aliases(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records: &mut Records<'_>) -> Outcome {
+    let (name, mut part) = (args.bytes()?, PartWriter::default());
+    args.end()?;
+    // As in Redis, an alias does not stand for its index here.
+    if find((keyspace, context, records), name)?.index.definition.name != name {
+        return Err(no_index(name));
+    }
+    catalog(keyspace).aliases(name).for_each(|alias| part.text(alias));
+    records.push(part.into_record())
+}
+
+fn collect_words(keyspace: &Keyspace, args: &mut Args<'_>, _: &Context, records: &mut Records<'_>) -> Outcome {
+    let (name, mut part) = (args.bytes()?, PartWriter::default());
+    args.end()?;
+    for word in catalog(keyspace).dictionaries.get(name).into_iter().flatten() {
+        part.text(word);
+    }
+    records.host.check(part.size() as u64, None)?;
+    records.push(part.into_record())
+}
+
+/// The part has pairs of a word and one of its groups.
+fn collect_synonyms(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records: &mut Records<'_>) -> Outcome {
+    let (name, mut part) = (args.bytes()?, PartWriter::default());
+    args.end()?;
+    let synonyms = catalog(keyspace).synonyms(&find((keyspace, context, records), name)?.index.definition.name);
+    for (word, groups) in synonyms.iter().flat_map(|synonyms| synonyms.groups_of.iter()) {
+        for group in groups {
+            part.text(word);
+            part.text(group);
+            records.host.check(part.size() as u64, None)?;
+            Records::check_size(part.size())?;
+        }
+    }
+    records.push(part.into_record())
+}
+
+fn write_synonyms(_: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply: &mut Reply) -> Outcome {
+    let texts = texts(records.iter().take(1))?;
+    let words = || texts.as_chunks::<2>().0.chunk_by(|one, next| one[0] == next[0]);
+    reply.map(words().count());
+    for pairs in words() {
+        reply.bulk(&pairs[0][0]);
+        reply.array(pairs.len());
+        pairs.iter().for_each(|[_, group]| reply.bulk(group));
+    }
     Ok(())
 }
 
 fn collect_lines(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records: &mut Records<'_>) -> Outcome {
     let (request, mut part) = (Request::parse(args)?, PartWriter::default());
     let definition = &find((keyspace, context, records), request.index)?.index.definition;
-    let lines = explain(&request.query(definition)?, definition, request.options.language(definition));
+    let lines =
+        explain(&request.query(definition)?, definition, request.options.expanders(definition, catalog(keyspace)));
     lines.iter().for_each(|line| part.text(line));
     records.push(part.into_record())
 }

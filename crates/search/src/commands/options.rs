@@ -4,19 +4,40 @@ use module_api::{Args, Error, Outcome};
 
 use crate::analysis::{Language, StopWords};
 use crate::arguments::{OptionValues, keyword};
+use crate::catalog::Catalog;
 use crate::definition::{Definition, FieldMask};
 use crate::error::{bad_arguments, shown, unsupported};
 use crate::execution::Scorer;
-use crate::query::{self, Clause, Grammar, Node, Parameters, Proximity, Query};
+use crate::query::{self, Clause, Expanders, Grammar, Node, Parameters, Proximity, Query};
 
 /// The most words of a list, such as INKEYS.
 pub(super) const LIST_MAX: usize = 1 << 20;
+
+/// The values of EXPANDER.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Expander {
+    #[default]
+    All,
+    Stems,
+    Synonyms,
+    Phonetics,
+}
+
+impl Expander {
+    const ALL: [Self; 4] = [Self::All, Self::Stems, Self::Synonyms, Self::Phonetics];
+
+    fn name(self) -> &'static str {
+        ["DEFAULT", "SBSTEM", "SYNONYM", "PHONETIC"][self as usize]
+    }
+}
 
 #[derive(Default)]
 pub(super) struct QueryOptions<'a> {
     pub(super) dialect: Option<usize>,
     pub(super) parameters: Parameters<'a>,
     pub(super) is_verbatim: bool,
+    expander: Expander,
+    pub(super) payload: &'a [u8],
     keeps_stop_words: bool,
     pub(super) language: Option<Language>,
     pub(super) proximity: Proximity,
@@ -57,9 +78,9 @@ impl<'a> QueryOptions<'a> {
             "WITHCOUNT" | "WITHOUTCOUNT" => (),
             "FORMAT" if args.keyword("STRING") => (),
             "FORMAT" => return Err(unsupported(format!("FORMAT {}", shown(args.word_of("FORMAT")?)))),
-            option @ ("EXPANDER" | "PAYLOAD" | "WITHPAYLOADS" | "EXPLAINSCORE") => {
-                return Err(unsupported(format!("the option {option}")));
-            }
+            "EXPANDER" => self.expander = args.choice_of("EXPANDER", &Expander::ALL, Expander::name)?,
+            "PAYLOAD" => self.payload = args.word_of("PAYLOAD")?,
+            "EXPLAINSCORE" => return Err(unsupported("the option EXPLAINSCORE")),
             _ => {
                 let word = shown(word);
                 return Err(Error::new(format!(
@@ -88,9 +109,13 @@ impl<'a> QueryOptions<'a> {
         self.dialect.unwrap_or(1)
     }
 
-    /// The language of the query's words. `None` if they are not stemmed.
-    pub(super) fn language(&self, definition: &Definition) -> Option<Language> {
-        (!self.is_verbatim).then(|| self.language.unwrap_or(definition.language))
+    pub(super) fn expanders<'c>(&self, definition: &Definition, catalog: &'c Catalog) -> Expanders<'c> {
+        let is_on = |expander| !self.is_verbatim && [Expander::All, expander].contains(&self.expander);
+        Expanders {
+            language: is_on(Expander::Stems).then(|| self.language.unwrap_or(definition.language)),
+            synonyms: catalog.synonyms(&definition.name).filter(|_| is_on(Expander::Synonyms)),
+            has_phonetics: is_on(Expander::Phonetics),
+        }
     }
 
     /// Parses the text of a query. Its documents must also match the `filters`.

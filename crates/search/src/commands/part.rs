@@ -40,6 +40,10 @@ impl PartWriter {
         }
     }
 
+    pub(super) fn size(&self) -> usize {
+        self.0.len()
+    }
+
     pub(super) fn check_size(&self, budget: &Budget<'_>) -> Outcome {
         Records::check_size(self.0.len())?;
         budget.check_memory(self.0.len())

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! part:   total | K, if the query has KNN | skipped | result ...
-//! result: key | revision | score | distance | sort value | fields
+//! result: key | revision | score | distance | sort value | payload, with WITHPAYLOADS | fields
 //! ```
 //!
 //! A shard sends its first `offset + count` results, and with KNN all K, because the nearest of all shards are chosen
@@ -86,6 +86,9 @@ fn search_shard(request: &Request<'_>, searcher: Searcher<'_>, context: &Context
         part.number(place.score);
         part.number(query.nearest.as_ref().and_then(|(_, vectors)| searcher.distance(hit.id, vectors)).unwrap_or(0.0));
         part.optional(place.sort_value.as_ref());
+        if request.with_payloads {
+            part.optional(searcher.payload_of(hit.id)?.as_ref());
+        }
         part.fields(&if request.has_content { content.fields(hit)? } else { Vec::new() });
         searcher.budget.spend(LOAD_STEPS * (2 + content.named.len()))?;
         part.check_size(searcher.budget)?;
@@ -178,6 +181,9 @@ impl<'a> Content<'a> {
         }
         if self.has_all_fields {
             let all = source.all_fields(self.wraps_json);
+            let payload_field = self.loader.searcher.index.definition.payload_field.as_ref();
+            // As in Redis, the payload of a hash is no part of its content.
+            added.extend(payload_field.filter(|field| field.path.is_none()).map(|field| field.text.as_bytes()));
             let mut others = all.into_iter().filter(|(name, _)| !added.contains(&&name[..]));
             others.try_for_each(|(name, value)| add(&name, &name, value))?;
         }
@@ -189,6 +195,7 @@ impl<'a> Content<'a> {
 struct Sent {
     place: Place<Arc<[u8]>>,
     distance: Ordered,
+    payload: Option<Value>,
     fields: Fields,
 }
 
@@ -203,7 +210,8 @@ fn write(args: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply: &mut
             let (key, revision, score, distance) =
                 (part.text()?, part.number()? as u64, part.number()?, part.number()?);
             let place = Place { sort_value: part.optional()?, score, revision, key };
-            results.push(Sent { place, distance: Ordered::of(distance), fields: part.fields()? });
+            let payload = if request.with_payloads { part.optional()? } else { None };
+            results.push(Sent { place, distance: Ordered::of(distance), payload, fields: part.fields()? });
         }
     }
     if let Some(count) = nearest_count {
@@ -249,7 +257,10 @@ fn write_resp3(request: &Request<'_>, total: usize, page: &[Sent], reply: &mut R
 
 /// How many items a result has besides its key.
 fn optional_count(request: &Request<'_>) -> usize {
-    usize::from(request.with_scores) + usize::from(request.with_sort_keys) + usize::from(request.has_content)
+    [request.with_scores, request.with_payloads, request.with_sort_keys, request.has_content]
+        .map(usize::from)
+        .iter()
+        .sum()
 }
 
 /// `label` writes the name of an item.
@@ -259,6 +270,10 @@ fn write_result(request: &Request<'_>, result: &Sent, label: fn(&mut Reply, &str
     if request.with_scores {
         label(reply, "score");
         reply.double(format_double(result.place.score));
+    }
+    if request.with_payloads {
+        label(reply, "payload");
+        result.payload.as_ref().unwrap_or(&Value::Null).write(reply);
     }
     if request.with_sort_keys {
         label(reply, "sortkey");

@@ -1,11 +1,13 @@
 //! Opens an index for a query on one shard.
 
 use std::cell::Cell;
+use std::sync::LazyLock;
 
 use keyspace::{Context, IndexedKey, Keyspace};
 use module_api::{Budget, Error, Outcome, Records};
 
 use super::options::QueryOptions;
+use crate::catalog::Catalog;
 use crate::error::{no_index, shown};
 use crate::execution::Searcher;
 use crate::index::Index;
@@ -23,6 +25,12 @@ pub(super) fn find<'a>(
     let entry = Indexes::find(keyspace, name).ok().filter(|_| context.database == 0).ok_or_else(|| no_index(name))?;
     records.definition.set(entry.index.definition.fingerprint);
     Ok(entry)
+}
+
+/// The catalog that the shard's indexes have.
+pub(super) fn catalog(keyspace: &Keyspace) -> &Catalog {
+    static EMPTY: LazyLock<Catalog> = LazyLock::new(Catalog::default);
+    keyspace.indexes::<Indexes>().map_or(&EMPTY, |indexes| &indexes.catalog)
 }
 
 /// The share of the keys that the scan of an index has visited.
@@ -65,10 +73,13 @@ pub(super) fn with_searcher<T>(
     budget.set_timeout_ms(options.timeout_ms);
     let current = without_expired_fields(&entry.index, now_ms, &budget)?;
     let index = current.as_ref().unwrap_or(&entry.index);
-    let (language, proximity) = (options.language(&index.definition), options.proximity);
     let built_bytes = Cell::new(0);
-    let searcher =
-        Searcher { language, proximity, ..Searcher::new(index, records.scope, now_ms, &budget, &built_bytes) };
+    let searcher = Searcher {
+        expanders: options.expanders(&index.definition, catalog(keyspace)),
+        payload: options.payload,
+        proximity: options.proximity,
+        ..Searcher::new(index, records.scope, now_ms, &budget, &built_bytes)
+    };
     run(searcher, &Context::of_entry(0, now_ms, 0))
 }
 

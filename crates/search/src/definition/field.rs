@@ -9,8 +9,14 @@ use crate::error::{bad_arguments, bad_query, shown, unsupported};
 use crate::vector::{ElementType, GraphOptions, Metric, Space};
 
 const DIMENSIONS_MAX: usize = 1 << 16;
+const M_MAX: usize = 512;
 const EF_MAX: usize = 4096;
 const DEFAULT_GRAPH: GraphOptions = GraphOptions { m: 16, ef_construction: 200, ef_runtime: 10, epsilon: 0.01 };
+
+/// As in Redis, the language makes no difference.
+const PHONETIC_MATCHERS: [&str; 4] = ["dm:en", "dm:pt", "dm:fr", "dm:es"];
+const VAMANA: &str = "SVS-VAMANA";
+const COMPRESSIONS: [&str; 6] = ["LVQ8", "LVQ4", "LVQ4x4", "LVQ4x8", "LeanVec4x8", "LeanVec8x8"];
 
 /// Where a value is in a key: a field of a hash, or a path in a JSON document.
 #[derive(Clone)]
@@ -69,6 +75,9 @@ pub(crate) struct Field {
     /// UNF: the field is sorted as it is, and not in lower case.
     pub(crate) is_unnormalized: bool,
     pub(crate) is_stemmed: bool,
+    pub(crate) is_phonetic: bool,
+    /// The algorithm was given as SVS-VAMANA. An HNSW graph serves it.
+    pub(crate) is_vamana: bool,
     pub(crate) is_indexed: bool,
     /// Only FT.INFO shows it. A query for a suffix always reads all terms.
     pub(crate) has_suffix_trie: bool,
@@ -86,6 +95,7 @@ impl Field {
         }
         let quoted = shown(name.as_bytes());
         let word = args.bytes().map_err(|_| bad_arguments(format!("Field `{quoted}` does not have a type")))?;
+        let is_vamana = keyword(word) == "VECTOR" && args.clone().keyword(VAMANA);
         let kind = match keyword(word).as_str() {
             "TEXT" => FieldKind::Text { number: text_count, weight: 1.0 },
             "TAG" => FieldKind::Tag { separator: (key_type == KeyType::Hash).then_some(b',') },
@@ -103,6 +113,8 @@ impl Field {
             is_sortable: false,
             is_unnormalized: false,
             is_stemmed: true,
+            is_phonetic: false,
+            is_vamana,
             is_indexed: true,
             has_suffix_trie: false,
             indexes_empty: false,
@@ -133,7 +145,10 @@ impl Field {
         match (option.as_str(), &mut self.kind) {
             ("WEIGHT", Text { weight, .. }) => *weight = next.number_of("weight", 0.0..=f64::MAX)?,
             ("NOSTEM", Text { .. }) => self.is_stemmed = false,
-            ("PHONETIC", Text { .. }) => return Err(unsupported("the option PHONETIC")),
+            ("PHONETIC", Text { .. }) => {
+                next.choice_of("PHONETIC", &PHONETIC_MATCHERS, |matcher| matcher)?;
+                self.is_phonetic = true;
+            }
             ("SEPARATOR", Tag { separator }) => match next.word_of("SEPARATOR")? {
                 [byte] => *separator = Some(*byte),
                 word => {
@@ -166,10 +181,12 @@ fn parse_vector(args: &mut Args<'_>) -> Outcome<FieldKind> {
     let algorithm = keyword(args.word_of("vector similarity algorithm")?);
     let mut graph = match algorithm.as_str() {
         "FLAT" => None,
-        "HNSW" => Some(DEFAULT_GRAPH),
-        "SVS-VAMANA" => return Err(unsupported("the algorithm SVS-VAMANA")),
+        "HNSW" | VAMANA => Some(DEFAULT_GRAPH),
         _ => return Err(bad_value("vector similarity algorithm", "Unknown argument")),
     };
+    let is_vamana = algorithm == VAMANA;
+    let [construction, runtime] =
+        if is_vamana { ["CONSTRUCTION_WINDOW_SIZE", "SEARCH_WINDOW_SIZE"] } else { ["EF_CONSTRUCTION", "EF_RUNTIME"] };
     let count = args.count_of(COUNT, 0..=64)?;
     if count % 2 == 1 {
         return Err(bad_value(COUNT, "Expected an even number"));
@@ -183,9 +200,15 @@ fn parse_vector(args: &mut Args<'_>) -> Outcome<FieldKind> {
             ("DIM", _) => dimensions = Some(args.count_of(option, 1..=DIMENSIONS_MAX)?),
             ("DISTANCE_METRIC", _) => metric = Some(args.choice_of(option, &Metric::ALL, Metric::name)?),
             ("INITIAL_CAP", _) | ("BLOCK_SIZE", None) => _ = args.count_of(option, 0..=usize::MAX)?,
-            ("M", Some(graph)) => graph.m = args.count_of(option, 2..=512)?,
-            ("EF_CONSTRUCTION", Some(graph)) => graph.ef_construction = args.count_of(option, 1..=EF_MAX)?,
-            ("EF_RUNTIME", Some(graph)) => graph.ef_runtime = args.count_of(option, 1..=usize::MAX)?,
+            ("M", Some(graph)) if !is_vamana => graph.m = args.count_of(option, 2..=M_MAX)?,
+            // The lowest layer of HNSW has twice as many links as M.
+            ("GRAPH_MAX_DEGREE", Some(graph)) if is_vamana => {
+                graph.m = args.count_of(option, 1..=2 * M_MAX)?.div_ceil(2).max(2)
+            }
+            (_, Some(graph)) if name == construction => graph.ef_construction = args.count_of(option, 1..=EF_MAX)?,
+            (_, Some(graph)) if name == runtime => graph.ef_runtime = args.count_of(option, 1..=usize::MAX)?,
+            ("COMPRESSION", _) if is_vamana => _ = args.choice_of(option, &COMPRESSIONS, |name| name)?,
+            ("TRAINING_THRESHOLD" | "REDUCE", _) if is_vamana => _ = args.count_of(option, 0..=usize::MAX)?,
             ("EPSILON", Some(graph)) => graph.epsilon = args.number_of(option, 0.0..=f64::MAX)?,
             _ => return Err(bad_arguments(format!("Bad arguments for algorithm {algorithm}: {name}"))),
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use keyspace::OrderedMap;
 use module_api::{Budget, Outcome};
 
+use crate::catalog::WordSet;
 use crate::error::{over_limit, shown};
 use crate::query::{Pattern, PatternKind};
 
@@ -48,6 +49,21 @@ pub(super) fn expand<'a, T: Clone>(
         if found.len() > EXPANSIONS_MAX {
             return Err(over_limit(format!("The pattern `{}` matches more than {EXPANSIONS_MAX} terms", shown(text))));
         }
+    }
+    Ok(found)
+}
+
+/// The words that are within this Levenshtein distance of `word`.
+pub(super) fn near_words<'a>(
+    words: &'a WordSet,
+    word: &[u8],
+    distance: usize,
+    budget: &Budget<'_>,
+) -> Outcome<Vec<&'a [u8]>> {
+    let (wanted, mut found) = (Vec::from_iter(characters(word)), Vec::new());
+    for other in words {
+        budget.spend(2 + other.len() * word.len().min(other.len()) / BYTES_PER_STEP)?;
+        found.extend(is_within(&wanted, &Vec::from_iter(characters(other)), distance).then_some(&other[..]));
     }
     Ok(found)
 }

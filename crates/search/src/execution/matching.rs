@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use keyspace::Context;
 use module_api::Outcome;
 use roaring::{MultiOps, RoaringBitmap};
 
@@ -14,7 +15,7 @@ use super::proximity::are_near;
 use super::{DOCUMENT_STEPS, Searcher};
 use crate::definition::FieldMask;
 use crate::error::over_limit;
-use crate::index::text::{Occurrence, TermId, is_stem, stem_term};
+use crate::index::text::{Occurrence, TermId, is_stem};
 use crate::index::{DocumentId, Postings, ValueIndex};
 use crate::query::{Circle, Clause, Node, NumericRange, PatternKind, Proximity};
 use crate::vector::Filter;
@@ -52,7 +53,9 @@ impl<'a> Searcher<'a> {
         let (documents, kind) = match &node.clause {
             Clause::Nothing => (Cow::Owned(RoaringBitmap::new()), MatchKind::Not),
             Clause::All => (everything()?, MatchKind::Everything),
-            Clause::Word(word, fields) => self.terms(self.word_terms(word, *fields), *fields, false, within)?,
+            Clause::Word(word, fields) => {
+                self.terms(self.word_terms(word, *fields, node.phonetic)?, *fields, false, within)?
+            }
             Clause::Pattern(pattern, fields) => {
                 let terms = expand(&self.index.text.ids, pattern, |term| !is_stem(term), self.budget)?;
                 self.terms(terms.into_iter().copied().collect(), *fields, true, within)?
@@ -79,7 +82,9 @@ impl<'a> Searcher<'a> {
                 }
                 (self.union(&tags, within)?, MatchKind::Tags(tags))
             }
-            Clause::Numeric(field, range) => (self.numbers(*field, *range, within)?, MatchKind::Range),
+            Clause::Numeric(field, range) => {
+                (self.without_rounded(self.numbers(*field, *range, within)?, *field, *range)?, MatchKind::Range)
+            }
             Clause::Geo(field, circle) => (self.positions(*field, *circle, within)?, MatchKind::Range),
             Clause::Missing(field) => {
                 (self.restrict(Cow::Borrowed(&*self.index.fields[*field].missing), within)?, MatchKind::Everything)
@@ -209,13 +214,13 @@ impl<'a> Searcher<'a> {
         })
     }
 
-    /// The word itself, the words with its stem, and the stem as a word.
-    fn word_terms(self, word: &[u8], fields: FieldMask) -> Vec<TermId> {
-        let is_stemmed = self.index.definition.text_fields(|field| field.is_stemmed) & fields != 0;
-        let stem = self.language.filter(|_| is_stemmed).map(|language| language.stem(word));
-        let forms = stem.iter().flat_map(|stem| [stem_term(stem), stem.to_vec()]).chain([word.to_vec()]);
+    /// The word itself, and its expansions.
+    fn word_terms(self, word: &[u8], fields: FieldMask, phonetic: Option<bool>) -> Outcome<Vec<TermId>> {
+        let expanded = self.expanders.terms(&self.index.definition, word, fields, phonetic);
+        self.budget.spend(expanded.len() * DOCUMENT_STEPS)?;
         // A parameter may look like the term of a stem.
-        forms.filter(|_| !is_stem(word)).filter_map(|form| self.index.text.ids.get(&form[..]).copied()).collect()
+        let forms = expanded.iter().map(Vec::as_slice).chain([word]).filter(|_| !is_stem(word));
+        Ok(forms.filter_map(|form| self.index.text.ids.get(form).copied()).collect())
     }
 
     fn terms(
@@ -265,6 +270,28 @@ impl<'a> Searcher<'a> {
                 Ok(Cow::Owned(bitmap(ids.filter(|id| within.is_none_or(|within| within.contains(*id))).collect())))
             }
         }
+    }
+
+    /// Drops the documents that are in a range only because the index has rounded their integers.
+    fn without_rounded(
+        self,
+        mut documents: Cow<'a, RoaringBitmap>,
+        field: usize,
+        range: NumericRange,
+    ) -> Outcome<Cow<'a, RoaringBitmap>> {
+        let ValueIndex::Numeric(index) = &self.index.fields[field].values else { return Ok(documents) };
+        let (definition, context) = (&self.index.definition, Context::of_entry(0, self.now_ms, 0));
+        for bound in [range.min, range.max].into_iter().filter(|bound| bound.may_round()) {
+            for id in index.within(&(bound.number..=bound.number)) {
+                self.budget.spend(10 * DOCUMENT_STEPS)?;
+                let numbers =
+                    self.index.document(id).source(definition, &context).numbers(&definition.fields[field])?;
+                if !numbers.iter().any(|number| range.contains(number)) {
+                    documents.to_mut().remove(id);
+                }
+            }
+        }
+        Ok(documents)
     }
 
     fn positions(self, field: usize, circle: Circle, within: Within<'_>) -> Outcome<Cow<'a, RoaringBitmap>> {

@@ -1,11 +1,12 @@
 //! The scoring functions of Redis. Each shard counts its own documents, as in Redis Cluster.
 
+use aggregation::Value;
 use module_api::Outcome;
 
 use super::matching::{Match, MatchKind};
 use super::proximity::least_distance;
 use super::{DOCUMENT_STEPS, Hit, Searcher};
-use crate::error::{bad_query, shown, unsupported};
+use crate::error::{bad_query, shown};
 use crate::index::DocumentId;
 use crate::index::text::frequency;
 
@@ -25,6 +26,8 @@ pub(crate) enum Scorer {
     TfIdfDocNorm,
     DisMax,
     DocScore,
+    /// By the bits in which the payloads of the document and the query differ.
+    Hamming,
 }
 
 impl Scorer {
@@ -38,7 +41,7 @@ impl Scorer {
             b"TFIDF.DOCNORM" => Self::TfIdfDocNorm,
             b"DISMAX" => Self::DisMax,
             b"DOCSCORE" => Self::DocScore,
-            b"HAMMING" => return Err(unsupported("the scorer HAMMING")),
+            b"HAMMING" => Self::Hamming,
             _ => return Err(bad_query(format!("No such scorer {}", shown(name)))),
         })
     }
@@ -57,12 +60,16 @@ pub(crate) struct Scoring<'a> {
     scorer: Scorer,
     document_count: f64,
     average_length: f64,
+    /// False with NOFREQS.
+    has_frequencies: bool,
 }
 
 impl<'a> Scoring<'a> {
     pub(super) fn new(searcher: Searcher<'a>, scorer: Scorer) -> Self {
         let document_count = searcher.index.live.len() as f64;
-        Self { searcher, scorer, document_count, average_length: searcher.index.text.total_length / document_count }
+        let average_length = searcher.index.text.total_length / document_count;
+        let has_frequencies = !searcher.index.definition.options.contains(&"NOFREQS");
+        Self { searcher, scorer, document_count, average_length, has_frequencies }
     }
 
     pub(super) fn score(&self, root: &Match<'_>, id: DocumentId) -> Outcome<f64> {
@@ -73,6 +80,7 @@ impl<'a> Scoring<'a> {
         };
         match self.scorer {
             Scorer::DocScore => Ok(own),
+            Scorer::Hamming => self.hamming(id),
             Scorer::DisMax => self.node(root, id),
             Scorer::Bm25 => divided(1.0),
             Scorer::TfIdf => divided(occurrences.frequency_max),
@@ -82,6 +90,17 @@ impl<'a> Scoring<'a> {
             Scorer::Bm25Std | Scorer::Bm25StdNorm => Ok(own * self.node(root, id)?),
             Scorer::Bm25StdTanh(factor) => Ok(libm::tanh(own * self.node(root, id)? / factor)),
         }
+    }
+
+    fn hamming(&self, id: DocumentId) -> Outcome<f64> {
+        let wanted = self.searcher.payload;
+        self.searcher.budget.spend(4 * DOCUMENT_STEPS + wanted.len() / 32)?;
+        Ok(match self.searcher.payload_of(id)? {
+            Some(Value::Text(own)) if !own.is_empty() && own.len() == wanted.len() => {
+                1.0 / own.iter().zip(wanted).fold(1.0, |sum, (one, other)| sum + f64::from((one ^ other).count_ones()))
+            }
+            _ => 0.0,
+        })
     }
 
     /// The score of a node that has the document.
@@ -96,7 +115,9 @@ impl<'a> Scoring<'a> {
                 let all = self.searcher.occurrences(id, terms).filter(|all| all.iter().any(|one| one.is_in(*fields)));
                 let scores = all.map(|all| {
                     let term = index.text.term(all[0].term);
-                    self.leaf(id, frequency(&index.definition, all, term.is_stem()), Some(term.postings.len()))
+                    let count =
+                        if self.has_frequencies { frequency(&index.definition, all, term.is_stem()) } else { 1.0 };
+                    self.leaf(id, count, Some(term.postings.len()))
                 });
                 if *is_pattern { scores.fold(0.0, f64::max) } else { scores.fold(0.0, any) }
             }
@@ -124,7 +145,7 @@ impl<'a> Scoring<'a> {
         let (all, having) = (self.document_count, document_count.map(|count| count as f64));
         let idf = || having.map_or(1.0, |having| libm::log2(1.0 + (all + 1.0) / having).floor());
         match self.scorer {
-            Scorer::DisMax | Scorer::DocScore => frequency,
+            Scorer::DisMax | Scorer::DocScore | Scorer::Hamming => frequency,
             Scorer::TfIdf | Scorer::TfIdfDocNorm => frequency * idf(),
             Scorer::Bm25 => idf() * frequency / (frequency + K1 * (0.5 + 0.5 * self.average_length)),
             Scorer::Bm25Std | Scorer::Bm25StdNorm | Scorer::Bm25StdTanh(_) => {

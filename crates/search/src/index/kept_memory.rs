@@ -67,7 +67,7 @@ impl Index {
                         let term_bytes = planned.add(scope, word, postings, owner);
                         let has_stem =
                             term_bytes > 0 && field.is_stemmed && change.after.language.indexed_stem(word).is_some();
-                        bytes += term_bytes * (1 + usize::from(has_stem));
+                        bytes += term_bytes * (1 + usize::from(has_stem) + usize::from(field.is_phonetic));
                         word_count += 1;
                     }
                 }

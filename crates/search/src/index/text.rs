@@ -1,7 +1,8 @@
 //! The index of all TEXT fields: the documents for each term, and the occurrences of terms in each document.
 //!
 //! The postings of a term say only which documents have it. Fields, positions and frequencies are in the document's
-//! [`Occurrences`], which also list what a removal must undo. The stem of a word is a term of its own.
+//! [`Occurrences`], which also list what a removal must undo. The stem of a word is a term of its own, and so is its
+//! phonetic code.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -11,12 +12,14 @@ use keyspace::OrderedMap;
 use super::postings::Postings;
 use super::slab::Slab;
 use super::{DocumentId, POSTING_BYTES, TEXT_OVERHEAD_BYTES};
-use crate::analysis::{Language, tokens};
+use crate::analysis::{Language, phonetic_code, tokens};
 use crate::definition::{Definition, FieldKind, FieldMask};
 use crate::source::{FieldValues, Unfit};
 
 /// The first byte of a stem's term. No word has it.
 const STEM_MARK: u8 = 0;
+/// The second byte of a phonetic code's term, which otherwise counts as a stem.
+const PHONETIC_MARK: u8 = 1;
 /// The distance between the positions of two values of one JSON field.
 const MULTI_VALUE_GAP: u32 = 100;
 /// The distance between the positions of two fields, so that no phrase spans them.
@@ -154,6 +157,7 @@ impl TextIndex {
         language: Language,
     ) -> Occurrences {
         let mut all = Vec::with_capacity(words.0.len());
+        let phonetic_fields = definition.text_fields(|field| field.is_phonetic);
         for same in words.0.chunk_by(|one, next| one.0 == next.0) {
             let (word, term) = (&same[0].0, self.add_posting(&same[0].0, id));
             all.extend(same.iter().map(|&(_, place, _)| Occurrence { term, place }));
@@ -161,6 +165,12 @@ impl TextIndex {
             if let Some(stem) = stemmed.peek().and_then(|_| language.indexed_stem(word)) {
                 let term = self.add_posting(&stem_term(&stem), id);
                 all.extend(stemmed.map(|&(_, place, _)| Occurrence { term, place }));
+            }
+            let places = same.iter().map(|&(_, place, _)| Occurrence { term, place });
+            let mut phonetic = places.filter(|one| one.is_in(phonetic_fields)).peekable();
+            if let Some(sound) = phonetic.peek().and_then(|_| phonetic_term(word)) {
+                let term = self.add_posting(&sound, id);
+                all.extend(phonetic.map(|one| Occurrence { term, ..one }));
             }
         }
         all.sort_unstable();
@@ -211,6 +221,21 @@ impl TextIndex {
 /// The term for a stem.
 pub(crate) fn stem_term(stem: &[u8]) -> Vec<u8> {
     [&[STEM_MARK], stem].concat()
+}
+
+/// The term for the sound of a word.
+pub(crate) fn phonetic_term(word: &[u8]) -> Option<Vec<u8>> {
+    Some([&[STEM_MARK, PHONETIC_MARK], phonetic_code(word)?.as_bytes()].concat())
+}
+
+/// A term in the notation of Redis, where a stem begins with `+` and a phonetic code with `<`.
+pub(crate) fn shown_term(term: &[u8]) -> String {
+    let (mark, text) = match term {
+        [STEM_MARK, PHONETIC_MARK, code @ ..] => ("<", code),
+        [STEM_MARK, stem @ ..] => ("+", stem),
+        word => ("", word),
+    };
+    format!("{mark}{}", String::from_utf8_lossy(text))
 }
 
 pub(crate) fn is_stem(term: &[u8]) -> bool {

@@ -5,7 +5,7 @@ use module_api::{Error, Outcome};
 
 use super::parser::{Binding, NEEDS_INDEXEMPTY, Parser};
 use super::scanner::{TextKind, Token};
-use super::{Circle, Clause, Node, NumericRange, Pattern, PatternKind};
+use super::{Bound, Circle, Clause, Node, NumericRange, Pattern, PatternKind};
 use crate::analysis::unescape;
 use crate::arguments::keyword;
 use crate::definition::Field;
@@ -113,38 +113,45 @@ impl<'a> Parser<'a> {
             }
         }
         let min = self.bound()?;
-        let is_single = self.scanner.token == Token::Symbol(b']') && !min.1 && !self.is_dialect_1();
+        let is_single = self.scanner.token == Token::Symbol(b']') && !min.is_excluded && !self.is_dialect_1();
         let max = if is_single { min } else { self.bound()? };
         if self.scanner.token == Token::Symbol(b']') {
             return Ok(Clause::Numeric(named.of_type("NUMERIC")?, NumericRange { min, max }));
         }
         let (radius, unit) = (self.number()?, self.value()?);
-        Ok(Clause::Geo(named.of_type("GEO")?, circle([min.0, max.0, radius], unit)?))
+        Ok(Clause::Geo(named.of_type("GEO")?, circle([min.number, max.number, radius], unit)?))
     }
 
     fn comparison(&mut self, named: NamedField<'_>, operator: &str) -> Outcome<Node> {
         self.needs_dialect_2()?;
-        let bound = (self.number()?, operator.len() == 1);
+        let bound = Bound { is_excluded: operator.len() == 1, ..self.included_bound()? };
         let range = match &operator[..1] {
-            ">" => NumericRange { min: bound, max: (f64::INFINITY, false) },
-            "<" => NumericRange { min: (f64::NEG_INFINITY, false), max: bound },
+            ">" => NumericRange { min: bound, max: Bound::of(f64::INFINITY) },
+            "<" => NumericRange { min: Bound::of(f64::NEG_INFINITY), max: bound },
             _ => NumericRange { min: bound, max: bound },
         };
         let node = Node::from(Clause::Numeric(named.of_type("NUMERIC")?, range));
         Ok(if operator == "!=" { Clause::Not(node.into()).into() } else { node })
     }
 
-    fn bound(&mut self) -> Outcome<(f64, bool)> {
+    fn bound(&mut self) -> Outcome<Bound> {
         let is_excluded = self.scanner.take(b'(');
-        Ok((self.number()?, is_excluded))
+        Ok(Bound { is_excluded, ..self.included_bound()? })
     }
 
     pub(super) fn number(&mut self) -> Outcome<f64> {
-        let sign = if self.scanner.take(b'-') { -1.0 } else { 1.0 };
+        self.included_bound().map(|bound| bound.number)
+    }
+
+    fn included_bound(&mut self) -> Outcome<Bound> {
+        let is_negated = self.scanner.take(b'-');
         let before = self.scanner;
         let value = self.value()?;
-        match (parse_double(value), before.token) {
-            (Some(number), _) => Ok(sign * number),
+        match (Bound::parse(value), before.token) {
+            (Some(bound), _) if is_negated => {
+                Ok(Bound { integer: bound.integer.map(|integer| -integer), ..Bound::of(-bound.number) })
+            }
+            (Some(bound), _) => Ok(bound),
             (None, Token::Text(text)) if text.kind == TextKind::Parameter => {
                 let (value, name) = (shown(value), shown(text.bytes));
                 Err(Error::new(format!(
@@ -188,6 +195,7 @@ impl<'a> Parser<'a> {
     }
 
     pub(super) fn attributes(&mut self, node: &mut Node) -> Outcome {
+        let mut phonetic = None;
         for (name, value) in self.attribute_list()? {
             let invalid = || syntax(format!("Invalid value ({}) for `{}`", shown(value), name.to_ascii_lowercase()));
             let flag = || match keyword(value).as_str() {
@@ -205,8 +213,7 @@ impl<'a> Parser<'a> {
                     node.proximity.slop = Some(u32::try_from(slop).unwrap_or(u32::MAX));
                 }
                 ("INORDER", _) => node.proximity.is_in_order = Some(flag()?),
-                ("PHONETIC", _) if flag()? => return Err(unsupported("the attribute $phonetic")),
-                ("PHONETIC", _) => (),
+                ("PHONETIC", _) => phonetic = Some(flag()?),
                 (_, Clause::VectorRange(_, query)) => query.set_option(&name, value, self.grammar.definition)?,
                 _ => {
                     return Err(Error::new(format!(
@@ -216,7 +223,7 @@ impl<'a> Parser<'a> {
                 }
             }
         }
-        Ok(())
+        phonetic.map_or(Ok(()), |is_phonetic| node.set_phonetic(is_phonetic, self.grammar.definition))
     }
 }
 
@@ -233,9 +240,9 @@ pub(crate) fn circle([longitude, latitude, radius]: [f64; 3], unit: &[u8]) -> Ou
 /// Parses the bounds of the option FILTER.
 pub(crate) fn numeric_range(min: &[u8], max: &[u8]) -> Outcome<NumericRange> {
     let bound = |text: &[u8], side| {
-        let number = parse_double(text.strip_prefix(b"(").unwrap_or(text));
+        let bound = Bound::parse(text.strip_prefix(b"(").unwrap_or(text));
         let invalid = || crate::error::bad_arguments(format!("Bad {side} range: {}", shown(text)));
-        number.map(|number| (number, text.starts_with(b"("))).ok_or_else(invalid)
+        bound.map(|bound| Bound { is_excluded: text.starts_with(b"("), ..bound }).ok_or_else(invalid)
     };
     Ok(NumericRange { min: bound(min, "lower")?, max: bound(max, "upper")? })
 }

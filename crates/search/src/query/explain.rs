@@ -1,12 +1,12 @@
 //! Prints a query for FT.EXPLAIN, in the notation of Redis.
 
-use super::{Clause, Node, NumericRange, Pattern, PatternKind, Query, VectorQuery};
-use crate::analysis::Language;
+use super::{Clause, Expanders, Node, NumericRange, Pattern, PatternKind, Query, VectorQuery};
 use crate::definition::{Definition, FieldMask};
+use crate::index::text::shown_term;
 
-/// The lines that describe a query. `language` is `None` if words are not stemmed.
-pub(crate) fn explain(query: &Query, definition: &Definition, language: Option<Language>) -> Vec<String> {
-    let mut printer = Printer { definition, language, lines: Vec::new(), depth: 0 };
+/// The lines that describe a query.
+pub(crate) fn explain(query: &Query, definition: &Definition, expanders: Expanders<'_>) -> Vec<String> {
+    let mut printer = Printer { definition, expanders, lines: Vec::new(), depth: 0 };
     match &query.nearest {
         None => printer.node(&query.filter),
         Some((count, vectors)) => {
@@ -24,7 +24,7 @@ pub(crate) fn explain(query: &Query, definition: &Definition, language: Option<L
 
 struct Printer<'a> {
     definition: &'a Definition,
-    language: Option<Language>,
+    expanders: Expanders<'a>,
     lines: Vec<String>,
     depth: usize,
 }
@@ -53,7 +53,7 @@ impl Printer<'_> {
         match &node.clause {
             Clause::Nothing => self.line("<empty>"),
             Clause::All => self.line("<WILDCARD>"),
-            Clause::Word(word, fields) => self.word(word, *fields),
+            Clause::Word(word, fields) => self.word(word, *fields, node.phonetic),
             Clause::Pattern(found, fields) => self.line(&(self.modifier(*fields) + &pattern(found))),
             Clause::Phrase(words, fields) => {
                 let modifier = self.modifier(*fields);
@@ -69,8 +69,13 @@ impl Printer<'_> {
                 tags.iter().for_each(|tag| printer.line(&pattern(tag)));
             }),
             Clause::Numeric(field, NumericRange { min, max }) => {
-                let [after, before] = [min.1, max.1].map(|is_excluded| if is_excluded { "<" } else { "<=" });
-                self.line(&format!("NUMERIC {{{:.6} {after} @{} {before} {:.6}}}", min.0, name(field), max.0));
+                let [after, before] = [min, max].map(|bound| if bound.is_excluded { "<" } else { "<=" });
+                self.line(&format!(
+                    "NUMERIC {{{:.6} {after} @{} {before} {:.6}}}",
+                    min.number,
+                    name(field),
+                    max.number
+                ));
             }
             Clause::Geo(field, circle) => {
                 let (centre, radius, unit) = (circle.centre, circle.radius, circle.unit.0);
@@ -94,18 +99,15 @@ impl Printer<'_> {
         }
     }
 
-    fn word(&mut self, word: &[u8], fields: FieldMask) {
+    fn word(&mut self, word: &[u8], fields: FieldMask, phonetic: Option<bool>) {
         let modifier = self.modifier(fields);
-        let is_stemmed = self.definition.text_fields(|field| field.is_stemmed) & fields != 0;
-        let Some(stem) = self.language.filter(|_| is_stemmed).map(|language| language.stem(word)) else {
+        let terms = self.expanders.terms(self.definition, word, fields, phonetic);
+        if terms.is_empty() {
             return self.line(&format!("{modifier}{}", text(word)));
-        };
+        }
         self.block(&format!("{modifier}UNION {{"), |printer| {
             printer.line(&format!("{modifier}{}", text(word)));
-            printer.line(&format!("{modifier}+{}(expanded)", text(&stem)));
-            if *stem != *word {
-                printer.line(&format!("{modifier}{}(expanded)", text(&stem)));
-            }
+            terms.iter().for_each(|term| printer.line(&format!("{modifier}{}(expanded)", shown_term(term))));
         });
     }
 

@@ -94,14 +94,15 @@ impl VectorQuery {
                     return Err("SEARCH_FIELD_DUP Distance field was specified twice for vector query".into());
                 }
             }
-            "EF_RUNTIME" => self.ef_runtime = Some(count().ok_or(INVALID_VALUE)?),
+            "EF_RUNTIME" | "SEARCH_WINDOW_SIZE" => self.ef_runtime = Some(count().ok_or(INVALID_VALUE)?),
             "EPSILON" => self.epsilon = Some(positive()?),
             "HYBRID_POLICY" | "POLICY" => match keyword(value).as_str() {
                 "ADHOC_BF" | "ADHOC" => self.is_exact = true,
                 "BATCHES" => (),
                 _ => return Err(INVALID_VALUE.into()),
             },
-            "BATCH_SIZE" => drop(count().ok_or(INVALID_VALUE)?),
+            "USE_SEARCH_HISTORY" if ["ON", "OFF", "AUTO"].contains(&keyword(value).as_str()) => (),
+            "BATCH_SIZE" | "SEARCH_BUFFER_CAPACITY" => drop(count().ok_or(INVALID_VALUE)?),
             "SHARD_K_RATIO" => drop(positive()?),
             _ => return Err(INVALID_OPTION.into()),
         }

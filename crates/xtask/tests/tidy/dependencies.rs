@@ -90,7 +90,7 @@ const ROWS: &[Row] = &[
         name: "search",
         uses: &["slot", "keyspace", "module_api", "resp", "json", "hnsw", "aggregation"],
         tests_use: &[],
-        libraries: &["roaring", "frostem", "libm"],
+        libraries: &["roaring", "frostem", "rphonetic", "libm"],
         pure: true,
     },
     Row {

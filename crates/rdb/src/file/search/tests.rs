@@ -10,8 +10,12 @@ const SPACE: &str = "TYPE FLOAT64 DIM 4 DISTANCE_METRIC COSINE";
 
 /// Builds a file from words: `5` is an integer, `0.5` a double, `'a` a string without NUL, and anything else a text.
 fn file(version: u64, words: &str) -> Vec<u8> {
+    file_of_type(ID | version, words)
+}
+
+fn file_of_type(id: u64, words: &str) -> Vec<u8> {
     let mut out = b"REDIS0012\xf7".to_vec();
-    write_length(&mut out, ID | version);
+    write_length(&mut out, id);
     for word in ["1"].into_iter().chain(words.split_whitespace()) {
         if let Ok(number) = word.parse() {
             out.push(2);
@@ -75,7 +79,13 @@ fn every_layout_of_vectors_is_read() {
         (25, "32 0 1 4 2 0", flat),
         (26, "32 2 1 1024 1 4 2 0 8 50 20 0.5", format!("HNSW 14 {graph} EPSILON 0.5")),
         (27, "32 2 1 1024 1 4 2 0 8 50 20 0.0 1", format!("HNSW 12 {graph}")),
-        (27, "32 2 3 1024 1 4 2 0 0 32 200 0 10 0.01", format!("SVS-VAMANA 6 {SPACE}")),
+        (
+            27,
+            "32 2 3 1024 1 4 2 0 0 32 200 0 10 0.01",
+            format!(
+                "SVS-VAMANA 14 {SPACE} GRAPH_MAX_DEGREE 32 CONSTRUCTION_WINDOW_SIZE 200 SEARCH_WINDOW_SIZE 10 EPSILON 0.01"
+            ),
+        ),
     ] {
         let index_all = if version >= 24 { "0" } else { "" };
         let lines = read(&file(version, &format!("1 i 83 1 v 0 16 0 9 {stored} HASH 0 0 0 0 0 1.0 0 {index_all} 0 0")));
@@ -85,11 +95,22 @@ fn every_layout_of_vectors_is_read() {
 
 #[test]
 fn unsupported_options_stay_in_the_commands() {
-    let stored = "1 i 768 2 t 0 1 8 9 0 1.0 s 0 32 0 9 1 HASH 0 0 0 0 1 p 1.0 4 1 car 1 ~g 5000 0";
+    let stored = "1 i 768 2 t 0 1 8 9 0 1.0 s 0 32 0 9 1 HASH 0 0 0 0 1 p 1.0 4 2 car 2 g h auto 1 g 5000 0";
     let create = "FT.CREATE i ON HASH PAYLOAD_FIELD p SCORE 1 LANGUAGE chinese TEMPORARY 5 NOOFFSETS NOHL NOFIELDS \
                   NOFREQS SCHEMA t TEXT WEIGHT 1 PHONETIC dm:en s GEOSHAPE SPHERICAL";
-    assert_eq!(read(&file(23, stored)).unwrap(), [create, "FT.SYNUPDATE i ~g car"]);
+    assert_eq!(
+        read(&file(23, stored)).unwrap(),
+        [create, "FT.SYNUPDATE i g SKIPINITIALSCAN car auto", "FT.SYNUPDATE i h SKIPINITIALSCAN car"]
+    );
     assert_eq!(read(&file(28, stored)).unwrap(), ["ft_index0"]);
+}
+
+#[test]
+fn dictionaries_become_commands() {
+    /// The id of `scdtype00`, with version 1.
+    const DICTIONARY_ID: u64 = 0xb1c7_6dca_97b4_d001;
+    let lines = read(&file_of_type(DICTIONARY_ID, "2 d 2 a 1.0 b 1.0 e 1 c 1.0")).unwrap();
+    assert_eq!(lines, ["FT.DICTADD d a b", "FT.DICTADD e c"]);
 }
 
 #[test]

@@ -15,6 +15,7 @@ pub(super) fn describe(definition: &Definition) -> Pairs {
         ("language_field", location(&definition.language_field)),
         ("default_score", (definition.score != 0.0).then_some(Item::Number(definition.score))),
         ("score_field", location(&definition.score_field)),
+        ("payload_field", location(&definition.payload_field)),
         ("indexes_all", Some(Item::word(definition.indexes_all.to_string()))),
     ];
     vec![
@@ -36,14 +37,21 @@ fn attribute(field: &Field) -> Item {
         FieldKind::Tag { separator } => pairs.push(("SEPARATOR", Item::word(separator.as_slice()))),
         FieldKind::Numeric | FieldKind::Geo => (),
         FieldKind::Vector { space, graph } => {
+            let algorithm = if graph.is_some() { "HNSW" } else { "FLAT" };
             pairs.extend([
-                ("algorithm", Item::word(if graph.is_some() { "HNSW" } else { "FLAT" })),
+                ("algorithm", Item::word(if field.is_vamana { "SVS-VAMANA" } else { algorithm })),
                 ("data_type", Item::word(space.element_type.name())),
                 ("dim", Item::Count(space.dimensions)),
                 ("distance_metric", Item::word(space.metric.name())),
             ]);
-            let options = graph.iter().flat_map(|graph| [("M", graph.m), ("ef_construction", graph.ef_construction)]);
+            let options = graph.iter().flat_map(|graph| match field.is_vamana {
+                true => [("graph_max_degree", 2 * graph.m), ("construction_window_size", graph.ef_construction)],
+                false => [("M", graph.m), ("ef_construction", graph.ef_construction)],
+            });
             pairs.extend(options.map(|(name, count)| (name, Item::Count(count))));
+            if field.is_vamana {
+                pairs.extend([("compression", Item::word("NO_COMPRESSION")), ("served_by", Item::word(algorithm))]);
+            }
         }
     }
     let flags = [

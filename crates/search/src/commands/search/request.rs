@@ -27,6 +27,7 @@ pub(crate) struct Request<'a> {
     filters: Vec<(&'a [u8], Filter)>,
     pub(super) has_content: bool,
     pub(super) with_scores: bool,
+    pub(super) with_payloads: bool,
     pub(super) with_sort_keys: bool,
     /// RETURN: each field or path, and its name in the reply.
     pub(super) returned: Option<Vec<(&'a str, &'a str)>>,
@@ -58,6 +59,7 @@ impl<'a> Request<'a> {
         match option {
             "NOCONTENT" => self.has_content = false,
             "WITHSCORES" => self.with_scores = true,
+            "WITHPAYLOADS" => self.with_payloads = true,
             "WITHSORTKEYS" => self.with_sort_keys = true,
             "RETURN" => self.parse_returned(args)?,
             "LIMIT" => self.parse_limit(args)?,
