@@ -71,8 +71,9 @@ impl Comparer {
     /// Whether a text has, or is, a match of a pattern of RFC 9485. There, `.` matches neither `\n` nor `\r`.
     pub(super) fn finds(&mut self, text: &[u8], pattern: &[u8], is_whole: bool, budget: &mut Budget) -> Outcome<bool> {
         budget.spend(1 + pattern.len() / 4)?;
-        let (before, after) = if is_whole { (r"(?R)\A(?:", r")\z") } else { ("(?R)", "") };
-        self.matches(text, &[before.as_bytes(), pattern, after.as_bytes()].concat(), budget)
+        // An invalid pattern such as `a)|(b` would be valid between the anchors, so it must pass without them first.
+        Ok(self.matches(text, &[b"(?R)", pattern].concat(), budget)?
+            && (!is_whole || self.matches(text, &[br"(?R)\A(?:", pattern, br")\z"].concat(), budget)?))
     }
 
     fn matches(&mut self, text: &[u8], pattern: &[u8], budget: &mut Budget) -> Outcome<bool> {
