@@ -103,6 +103,11 @@ fn compare(left: &Value, right: &Value) -> Option<Ordering> {
         (Value::Text(text), Value::BigInteger(_)) if let Some(left) = Value::parse_number(text) => {
             compare(&left, right)
         }
+        (Value::BigInteger(_), Value::Number(number)) | (Value::Number(number), Value::BigInteger(_))
+            if !number.is_nan() =>
+        {
+            Some(left.compare(right))
+        }
         // NaN equals every number.
         (Value::Number(_) | Value::BigInteger(_), _) | (_, Value::Number(_) | Value::BigInteger(_)) => {
             Some(left.to_number()?.partial_cmp(&right.to_number()?).unwrap_or(Ordering::Equal))
