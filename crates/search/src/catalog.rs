@@ -20,6 +20,8 @@ const ALIASES_MAX: usize = 4 * INDEXES_MAX;
 const NAME_BYTES_MAX: usize = 1024;
 /// The total size of all definitions, synonyms and dictionaries.
 const CATALOG_BYTES_MAX: usize = 16 << 20;
+/// The dictionaries leave room for indexes, because any user of search may fill them.
+const DICTIONARIES_BYTES_MAX: usize = CATALOG_BYTES_MAX / 2;
 
 const INDEX_EXISTS: &str = "SEARCH_INDEX_EXISTS Index already exists";
 
@@ -181,6 +183,9 @@ impl Catalog {
     pub fn changed(&self, command: Arguments<'_>) -> Outcome<Self> {
         let mut next = self.clone();
         next.apply(command)?;
+        if next.dictionaries.bytes() > DICTIONARIES_BYTES_MAX {
+            return Err(over_limit("The dictionaries are limited to 8 MiB"));
+        }
         let lists = next.synonyms.values().map(|synonyms| &synonyms.groups).chain([&*next.dictionaries]);
         let definitions = next.definitions().map(|definition| definition.command.len());
         let bytes: usize = definitions.chain(lists.map(WordLists::bytes)).sum();

@@ -65,8 +65,7 @@ fn collect(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records:
         let mut part = PartWriter::default();
         part.count(searcher.count_seen(&searcher.index.live)?);
         for (word, fields) in query.filter.words() {
-            searcher.budget.spend(request.excluded.len())?;
-            let is_known = searcher.has_word(word)? || request.excluded.iter().any(|words| words.contains(word));
+            let is_known = searcher.has_word(word, &request.excluded)?;
             let suggestions = match is_known {
                 true => BTreeMap::new(),
                 false => searcher.suggestions((word, fields), request.distance, &request.included)?,

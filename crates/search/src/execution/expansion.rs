@@ -5,6 +5,7 @@ use std::sync::Arc;
 use keyspace::OrderedMap;
 use module_api::{Budget, Outcome};
 
+use crate::analysis::lowercase;
 use crate::catalog::WordSet;
 use crate::error::{over_limit, shown};
 use crate::query::{Pattern, PatternKind};
@@ -53,7 +54,7 @@ pub(super) fn expand<'a, T: Clone>(
     Ok(found)
 }
 
-/// The words that are within this Levenshtein distance of `word`.
+/// The words that are within this Levenshtein distance of `word`, which is in lower case.
 pub(super) fn near_words<'a>(
     words: &'a WordSet,
     word: &[u8],
@@ -63,7 +64,9 @@ pub(super) fn near_words<'a>(
     let (wanted, mut found) = (Vec::from_iter(characters(word)), Vec::new());
     for other in words {
         budget.spend(2 + other.len() * word.len().min(other.len()) / BYTES_PER_STEP)?;
-        found.extend(is_within(&wanted, &Vec::from_iter(characters(other)), distance).then_some(&other[..]));
+        found.extend(
+            is_within(&wanted, &Vec::from_iter(characters(&lowercase(&other[..]))), distance).then_some(&other[..]),
+        );
     }
     Ok(found)
 }

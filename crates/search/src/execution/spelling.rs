@@ -12,8 +12,13 @@ use crate::index::text::{TermId, is_stem};
 use crate::query::{Pattern, PatternKind};
 
 impl<'a> Searcher<'a> {
-    /// Whether any document has this word.
-    pub(crate) fn has_word(self, word: &[u8]) -> Outcome<bool> {
+    /// Whether any document or one of these dictionaries has this word.
+    pub(crate) fn has_word(self, word: &[u8], dictionaries: &[&WordSet]) -> Outcome<bool> {
+        for words in dictionaries {
+            if words.contains(word) || !near_words(words, word, 0, self.budget)?.is_empty() {
+                return Ok(true);
+            }
+        }
         self.index.text.ids.get(word).map_or(Ok(false), |term| self.is_in_fields(*term, FieldMask::MAX))
     }
 
