@@ -62,7 +62,7 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
                 if std::mem::replace(&mut version, io.node.config.users_version()) != version {
                     let users = io.node.config.users();
                     pubsub.kill_forbidden(|client, to, name| {
-                        let user = users.find(&client.summary.lock().user);
+                        let user = users.find(client.summary.lock().user_name());
                         user.is_some_and(|user| user.may_subscribe(to, name))
                     });
                 }

@@ -92,7 +92,7 @@ impl QueryHost for Attempt<'_> {
     }
 
     fn open_cursor(&self, cursor: Box<dyn Cursor>, idle_ms: u64) -> QueryOutcome<i64> {
-        let user = self.client.summary.lock().rules.clone().expect("a session publishes its user at its start");
+        let user = self.client.summary.lock().user.clone().expect("a session publishes its user at its start");
         let now_ns = self.node.clock.monotonic_ns();
         Ok(self.node.queries.cursors.open(
             cursor,

@@ -97,7 +97,7 @@ impl Service {
                 let caught_up = service.config.users_at_catch_up(service.config.users_version() - 1);
                 let has_lost_login = |client: &Arc<Client>| match &caught_up {
                     Some(users) => client.summary.lock().is_refused_by(users),
-                    None => users.find(&client.summary.lock().user).is_none(),
+                    None => users.find(client.summary.lock().user_name()).is_none(),
                 };
                 let ended = service.clients.all().into_iter().filter(has_lost_login);
                 ended.for_each(|client| client.killed.store(true, Ordering::Relaxed));

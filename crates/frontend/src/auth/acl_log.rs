@@ -103,7 +103,7 @@ impl AclRefusals {
         arguments: Arguments<'_>,
     ) -> Option<Revoked> {
         let (client, users) = (self.clients.get(client)?, self.config.users());
-        let Some(user) = users.find(&client.summary.lock().user) else {
+        let Some(user) = users.find(client.summary.lock().user_name()) else {
             // The user was deleted, so the connection is about to close.
             return Some(Revoked::unlogged("NOPERM the user was deleted"));
         };

@@ -44,7 +44,7 @@ impl ScriptLines {
 
     fn begin_line(&self, event: &str) -> Line {
         let line = match &self.client {
-            Some(client) => client.audit_line(self.now_ms, event).text("user", &client.summary.lock().user),
+            Some(client) => client.audit_line(self.now_ms, event).text("user", client.summary.lock().user_name()),
             None => Line::new(self.now_ms, event),
         };
         line.text("by", "script")

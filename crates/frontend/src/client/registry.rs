@@ -175,10 +175,8 @@ pub(crate) struct Summary {
     pub(crate) name: String,
     pub(crate) lib_name: String,
     pub(crate) lib_version: String,
-    /// The name of the user.
-    pub(crate) user: Vec<u8>,
-    /// That user, as the session last saw it.
-    pub(crate) rules: Option<Arc<User>>,
+    /// The user, as the session last saw it; `None` before the session starts.
+    pub(crate) user: Option<Arc<User>>,
     /// Set if the client connected or logged in while the node's users were provisional.
     pub(crate) early_credential: Option<Credential>,
     pub(crate) database: usize,
@@ -211,12 +209,18 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
+    /// The name of the user that the client is logged in as.
+    pub(crate) fn user_name(&self) -> &[u8] {
+        self.user.as_ref().map_or(b"default", |user| user.name())
+    }
+
     /// Whether the connection has to close, because the users that the node has caught up with refuse its early login.
     /// A client that has presented nothing may still log in, unless it gets messages without asking.
     pub(crate) fn is_refused_by(&self, users: &Users) -> bool {
         let gets_messages = self.monitors || self.reads_feed || self.subscriptions != [0; 3] || self.tracking.is_some();
         self.early_credential.as_ref().is_some_and(|credential| {
-            !credential.is_accepted(users, &self.user) && (gets_messages || !matches!(credential, Credential::None))
+            !credential.is_accepted(users, self.user_name())
+                && (gets_messages || !matches!(credential, Credential::None))
         })
     }
 }
@@ -227,8 +231,7 @@ impl Default for Summary {
             name: String::new(),
             lib_name: String::new(),
             lib_version: String::new(),
-            user: b"default".to_vec(),
-            rules: None,
+            user: None,
             early_credential: None,
             database: 0,
             protocol: 2,
@@ -524,7 +527,7 @@ impl Client {
             self.held_bytes.load(Ordering::Relaxed),
             if s.output.bytes > 0 { "rw" } else { "r" },
             command,
-            String::from_utf8_lossy(&s.user),
+            String::from_utf8_lossy(s.user_name()),
             s.tracking.map_or_else(|| "-1".to_owned(), |tracking| tracking.redirect.to_string()),
             s.protocol,
             s.lib_name,

@@ -87,7 +87,7 @@ impl Login {
                 self.identity.is_authenticated = caught_up.needs_no_login();
             }
         }
-        client.summary.lock().rules = Some(Arc::clone(user));
+        client.summary.lock().user = Some(Arc::clone(user));
         (self.identity.user, self.identity.version, self.identity.rules) = (Arc::clone(user), version, OnceCell::new());
         true
     }
@@ -179,8 +179,7 @@ impl Identity {
     fn publish(client: &Client, user: &Arc<User>, version: u64, early_credential: Option<Credential>) -> Self {
         let is_early = early_credential.is_some();
         let mut summary = client.summary.lock();
-        summary.user = user.name().to_vec();
-        summary.rules = Some(Arc::clone(user));
+        summary.user = Some(Arc::clone(user));
         summary.early_credential = early_credential;
         Self { user: Arc::clone(user), version, is_authenticated: true, is_early, rules: OnceCell::new() }
     }

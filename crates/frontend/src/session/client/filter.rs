@@ -171,7 +171,7 @@ impl Conditions {
         [
             self.ids.as_ref().map(|ids| ids.contains(&client.id)),
             self.kind.map(|kind| kind == kind_of(summary)),
-            self.user.as_ref().map(|required| *required == summary.user),
+            self.user.as_ref().map(|required| *required == summary.user_name()),
             is(&self.address, &client.address),
             is(&self.local_address, &client.local_address),
             is(&self.ip, ip),
