@@ -184,6 +184,11 @@ impl Forwarder {
         if self.has_dropped_reply && self.client.is_evicted() {
             return;
         }
+        self.write_replies(began_ns, seed, reply);
+    }
+
+    /// Merges the shards' replies to each command, and counts the errors among them.
+    fn write_replies(&mut self, began_ns: u64, seed: u64, reply: &mut Reply) {
         reply.reserve(self.forward_queue.reply_bytes());
         self.client.with_query_host(began_ns, &mut |host| {
             for item in std::mem::take(&mut self.forward_queue.items) {

@@ -215,11 +215,7 @@ impl Peers {
             Some(Request::Join { member }) if chooses_voters(&self.node) => join::admit(&self.node, member),
             Some(Request::Join { member }) => self.join(member),
             Some(Request::Change(group, payload)) => self.change(group, payload),
-            Some(Request::Leads { group, term, node }) => {
-                let (shard, node) = (topology::ShardId(group.0), topology::NodeId(node.0));
-                self.node.cluster().into_iter().for_each(|cluster| cluster.announced(shard, term, node));
-                Answer::Accepted(None)
-            }
+            Some(Request::Leads { group, term, node }) => self.record_leader(group, term, node),
             Some(Request::Failed(report)) => {
                 self.node.cluster().into_iter().for_each(|cluster| cluster.record_failed(&report));
                 Answer::Accepted(None)
@@ -250,6 +246,13 @@ impl Peers {
                 | Request::TransferLeader { .. },
             ) => unreachable!("`serve` answers these requests asynchronously"),
         }
+    }
+
+    fn record_leader(&self, group: GroupId, term: u64, leader: NodeId) -> Answer {
+        if let Some(cluster) = self.node.cluster() {
+            cluster.announced(topology::ShardId(group.0), term, topology::NodeId(leader.0));
+        }
+        Answer::Accepted(None)
     }
 
     /// Accepts the invitation to a new group, unless this node has another replica.

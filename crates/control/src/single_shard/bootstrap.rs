@@ -64,12 +64,7 @@ pub(crate) async fn open_group(
         // Opening the group reports a log that cannot be read.
         let members = StoredMembers::read(&log_store, identity.group).await.unwrap_or_default();
         others.extend(members.members().filter(|member| member.node != node.id()).cloned());
-        // A member may have moved to another of the listed addresses.
-        let mut addresses = Vec::from_iter(others.iter().map(Member::address));
-        let mut unknown = listed.as_ref().map(InitialMembers::others).unwrap_or_default();
-        unknown.retain(|listed| addresses.iter().all(|other| other.address != listed.address));
-        addresses.extend(unknown);
-        missed_changes::fetch(node, identity.group, &addresses).await;
+        missed_changes::fetch(node, identity.group, &possible_addresses(&others, listed.as_ref())).await;
     }
     node.process.lifecycle.set_fetched_changes();
     let mut identity = match (known, &listed) {
@@ -84,13 +79,7 @@ pub(crate) async fn open_group(
             decision::begin_fresh(&log_store, identity.group).await?;
             identity
         }
-        (None, None) => {
-            let client = format!("127.0.0.1:{}", settings.client_port());
-            let identity = bootstrap(node, vec![(node.id(), String::new(), client)], 0);
-            node.local.save_identity(&identity)?;
-            node.expect_single_shard().bootstrapped_ns.get_or_init(|| node.clock.monotonic_ns());
-            identity
-        }
+        (None, None) => bootstrap_alone(node, settings.client_port())?,
         (None, Some(listed)) => {
             let identity = join_or_bootstrap(node, listed, &transport, true).await?;
             decision::begin_fresh(&log_store, identity.group).await?;
@@ -128,6 +117,23 @@ pub(crate) async fn open_group(
     }
     spawn_tasks(node, &group, transport, listed, end_ms);
     Ok(group)
+}
+
+/// Where the other members may be. A member may have moved to another of the listed addresses.
+fn possible_addresses(others: &[Member], listed: Option<&InitialMembers>) -> Vec<PeerAddress> {
+    let mut addresses = Vec::from_iter(others.iter().map(Member::address));
+    let mut unknown = listed.map(InitialMembers::others).unwrap_or_default();
+    unknown.retain(|listed| addresses.iter().all(|other| other.address != listed.address));
+    addresses.extend(unknown);
+    addresses
+}
+
+/// Founds a group with this node as its only member.
+fn bootstrap_alone(node: &Arc<ControlPlane>, client_port: u16) -> io::Result<Identity> {
+    let identity = bootstrap(node, vec![(node.id(), String::new(), format!("127.0.0.1:{client_port}"))], 0);
+    node.local.save_identity(&identity)?;
+    node.expect_single_shard().bootstrapped_ns.get_or_init(|| node.clock.monotonic_ns());
+    Ok(identity)
 }
 
 /// Starts the tasks that run as long as the group does. `end_ms` is the time of the last entry before the start.

@@ -82,9 +82,7 @@ impl Request {
             | Self::SecondMaster { .. }
             | Self::Membership { .. }
             | Self::MissedChanges { .. }
-            | Self::Check { .. } => {
-                out.with_bytes(PROTO, &self.to_proto());
-            }
+            | Self::Check { .. } => out.with_bytes(PROTO, &self.to_proto()),
             Self::Promote(group) => out.about(72, *group),
             Self::NodeAddress(cluster, node, address) => {
                 out.about_bytes(13, *cluster, &node.0);
