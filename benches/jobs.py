@@ -1,11 +1,9 @@
 #!/usr/bin/env python3
 """Job queues and scripts on hot keys, beside a Valkey that syncs every write."""
 
-import argparse
 import asyncio
 import contextlib
 import pathlib
-import statistics
 import time
 import uuid
 from collections.abc import Callable, Iterator
@@ -13,7 +11,18 @@ from functools import partial
 
 import bullmq  # type: ignore[import-untyped]
 from proxy import print_row, proxy_of
-from servers import SYNCED, TIMEOUT_S, Server, cluster_tool, free_port, rate, started, wait_for
+from servers import (
+    SYNCED,
+    TIMEOUT_S,
+    Server,
+    cluster_tool,
+    free_port,
+    peer_options,
+    print_ratio,
+    rate,
+    started,
+    wait_for,
+)
 
 JOB_COUNT = 1000
 CONCURRENCY = 16
@@ -63,18 +72,11 @@ def three_shards(program: pathlib.Path) -> Iterator[Server]:
 
 
 def compare(label: str, measure: Callable[[Server], float], ours: Server, theirs: Server, rounds: int) -> None:
-    pairs = [(measure(ours), measure(theirs)) for _ in range(rounds)]
-    ratios = [first / second for first, second in pairs]
-    medians = [f"{statistics.median(side):.2f}" for side in zip(*pairs, strict=True)]
-    print_row([label, *medians, f"{statistics.median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f})"])
+    print_ratio(label, partial(measure, ours), partial(measure, theirs), rounds)
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("cairn", type=pathlib.Path, help="the program of Cairn's server")
-    parser.add_argument("valkey", type=pathlib.Path, help="the program of Valkey's server")
-    parser.add_argument("--rounds", type=int, default=5, help="how often each server is measured (5)")
-    options = parser.parse_args()
+    options = peer_options(__doc__)
     print_row(["", "Cairn, k/s", "Valkey, k/s", "Cairn ÷ Valkey (range)"])
     print_row(["---"] * 4)
     with started(options.valkey, *SYNCED) as valkey:

@@ -1,13 +1,10 @@
 #!/usr/bin/env python3
 """Cairn beside a Valkey that does the same work: all servers sync every write, and replicas confirm it with WAIT 1."""
 
-import argparse
-import pathlib
-import statistics
 from collections.abc import Callable
 from functools import partial
 
-from servers import Server, running
+from servers import Server, peer_options, print_ratio, running
 from setups import SMALL_VALUES, Load, cairn, valkey
 
 LOADS = [*SMALL_VALUES, Load("SET", 1, 256, 25_600, 4 << 10), Load("SET", 50, 1, 8_000, 16 << 10)]
@@ -26,18 +23,11 @@ def mixed_latency(master: Server, waits: bool) -> float:
 def print_row(
     name: str, measure: Callable[[Server, bool], float], ours: list[Server], theirs: list[Server], rounds: int
 ) -> None:
-    pairs = [(measure(ours[0], False), measure(theirs[0], len(theirs) > 1)) for _ in range(rounds)]
-    ratios = [first / second for first, second in pairs]
-    medians = " | ".join(f"{statistics.median(side):,.2f}" for side in zip(*pairs, strict=True))
-    print(f"| {name} | {medians} | {statistics.median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f}) |", flush=True)
+    print_ratio(name, partial(measure, ours[0], False), partial(measure, theirs[0], len(theirs) > 1), rounds)
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("cairn", type=pathlib.Path, help="the program of Cairn's server")
-    parser.add_argument("valkey", type=pathlib.Path, help="the program of Valkey's server")
-    parser.add_argument("--rounds", type=int, default=5, help="how often each server is measured (5)")
-    options = parser.parse_args()
+    options = peer_options(__doc__)
     for count, title in ((1, "one server"), (3, "three servers")):
         print(f"| {title} | Cairn | Valkey | Cairn ÷ Valkey (range) |\n| --- | --- | --- | --- |")
         with cairn(options.cairn, count) as ours, valkey(options.valkey, count) as theirs:

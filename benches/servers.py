@@ -148,6 +148,23 @@ def p99(values: list[float]) -> float:
     return sorted(values)[len(values) * 99 // 100]
 
 
+def peer_options(description: str | None) -> argparse.Namespace:
+    """The command line of a benchmark that starts Cairn and Valkey itself."""
+    parser = argparse.ArgumentParser(description=description)
+    parser.add_argument("cairn", type=pathlib.Path, help="the program of Cairn's server")
+    parser.add_argument("valkey", type=pathlib.Path, help="the program of Valkey's server")
+    parser.add_argument("--rounds", type=int, default=5, help="how often each server is measured (5)")
+    return parser.parse_args()
+
+
+def print_ratio(name: str, ours: Callable[[], float], theirs: Callable[[], float], rounds: int) -> None:
+    """Measures both in turn, and prints a table row with their medians and their ratio."""
+    pairs = [(ours(), theirs()) for _ in range(rounds)]
+    ratios = [first / second for first, second in pairs]
+    medians = " | ".join(f"{statistics.median(side):,.2f}" for side in zip(*pairs, strict=True))
+    print(f"| {name} | {medians} | {statistics.median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f}) |", flush=True)
+
+
 def compare(description: str | None, measure: Callable[[pathlib.Path, int], Figures], count: int, rounds: int) -> None:
     """The main function of a benchmark: measures Cairn and Valkey in turn, and prints the medians."""
     title = (description or "").split("\n", maxsplit=1)[0]
