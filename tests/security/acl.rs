@@ -514,6 +514,12 @@ fn a_node_that_waits_for_the_others_requires_the_login() {
 }
 
 #[test]
+fn the_status_warns_of_acl_strict_on_a_replicated_server() {
+    let trio = Trio::start(&["--acl-strict", "yes", "--admin-port", FREE_PORT]);
+    crate::operations::admin_cli::Admin::of(&trio.nodes).await_status(0, "acl-strict has no effect");
+}
+
+#[test]
 fn a_replicated_server_has_the_same_users_on_all_nodes() {
     let mut trio = Trio::start(&[]);
     let leader = trio.leader();
