@@ -480,6 +480,16 @@ mod tests {
         staged
     }
 
+    #[test]
+    fn an_evaluated_batch_is_known_by_the_entry_of_its_effects() {
+        let mut batch = Batch::of_staged(staged(), 0);
+        let [commands, effects] = [&b"commands"[..], b"effects"].map(Bytes::from_static);
+        batch.sealed = Some(commands.clone());
+        assert!(batch.is_sealed_as(&commands));
+        batch.set_evaluated(effects.clone(), Vec::new());
+        assert!(batch.is_sealed_as(&effects) && !batch.is_sealed_as(&commands));
+    }
+
     fn told(slot: Option<Slot>) -> String {
         slot.map_or_else(|| "DOWN".to_owned(), |slot| format!("MOVED {slot} there"))
     }

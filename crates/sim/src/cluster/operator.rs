@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
+use raft::Role;
 use resp::Value;
 use slot::Slot;
 use tokio::sync::Notify;
@@ -346,6 +347,9 @@ impl Operator {
             }));
         }
         let (id, members): (String, Vec<usize>) = (self.id(SPARE), (0..MEMBERS).collect());
+        if self.0.plan.forgets_candidate {
+            self.forget_as_candidate(&id).await;
+        }
         while !self.knows(0, &members).await {
             for host in 0..MEMBERS {
                 self.ask(host, command(["CLUSTER", "FORGET", &id])).await;
@@ -358,6 +362,34 @@ impl Operator {
         })
         .await;
         self.0.has_spare.set(false);
+    }
+
+    /// Has the spare host take over its shard, and forgets it before the other nodes hear that it leads. Once it leads, it
+    /// receives nothing for a moment, so that it misses that change.
+    async fn forget_as_candidate(&self, id: &str) {
+        const POLL_EVERY: Duration = Duration::from_millis(2);
+        const POLLS_PER_TRY: usize = 200;
+        let replicas = || {
+            let probe = self.0.hosts.borrow().all[SPARE].node().and_then(|node| node.cluster_probe());
+            probe.into_iter().flat_map(|probe| probe.replicas).map(|replica| replica.status)
+        };
+        let stands = || replicas().any(|status| status.role == Role::Candidate || status.leads());
+        for poll in (0..10 * POLLS_PER_TRY).take_while(|_| replicas().next().is_some() && !stands()) {
+            if poll % POLLS_PER_TRY == 0 {
+                self.fail_over(SPARE);
+            }
+            time::sleep(POLL_EVERY).await;
+        }
+        for host in 0..MEMBERS {
+            let (operator, forget) = (self.clone(), command(["CLUSTER", "FORGET", id]));
+            drop(tasks::spawn(async move { operator.ask(host, forget).await }));
+        }
+        for _ in (0..POLLS_PER_TRY).take_while(|_| stands()) {
+            if replicas().any(|status| status.leads()) {
+                return self.0.injector.borrow_mut().inject(HostFault::Deafen(SPARE, 300));
+            }
+            time::sleep(POLL_EVERY).await;
+        }
     }
 
     /// Checks that these nodes give the same description of the cluster, and report no problem.

@@ -112,6 +112,8 @@ pub(crate) struct Plan {
     pub(crate) voter_change_outage_ms: Option<u64>,
     /// If set, the spare host is asked to lead its shard this many ms after the operator has begun to remove it.
     pub(crate) last_failover_ms: Option<u64>,
+    /// The spare host is forgotten just as it stands for election in its shard.
+    pub(crate) forgets_candidate: bool,
     /// Whether slots migrate with their keys. Otherwise the operator reassigns a slot only once it has no keys.
     pub(crate) migrates_keys: bool,
     /// The events with their start times, ordered by time.
@@ -162,6 +164,7 @@ impl Plan {
             last_failover_ms: Some(seed.of("last failover", 0))
                 .filter(|&drawn| is_rough && drawn.is_multiple_of(2))
                 .map(|drawn| drawn / 2 % 100),
+            forgets_candidate: is_rough && seed.of("last failover", 0) % 4 == 1,
             migrates_keys: !seed.of("carried slots", 0).is_multiple_of(3),
             events: Vec::new(),
             moves: Vec::new(),
@@ -188,6 +191,7 @@ impl Plan {
             cut_joiners: Vec::new(),
             voter_change_outage_ms: None,
             last_failover_ms: None,
+            forgets_candidate: false,
             events: Vec::new(),
             moves: (0..MIGRATION_COUNT).map(|_| PlannedMove::draw(&mut random)).collect(),
             ..Self::draw(seed)
@@ -307,6 +311,9 @@ impl fmt::Display for Plan {
         }
         if let Some(ms) = self.last_failover_ms {
             writeln!(f, "the spare host is asked to lead {ms} ms after its removal has begun")?;
+        }
+        if self.forgets_candidate {
+            writeln!(f, "the spare host is forgotten as it stands for election")?;
         }
         self.moves.iter().try_for_each(|planned| writeln!(f, "{planned:?}"))?;
         self.events.iter().try_for_each(|(at, event)| writeln!(f, "{:>7} ms {event:?}", at.as_millis()))

@@ -1,4 +1,4 @@
-//! The last phase of `--waiting`: the leader is cut off just after it has proposed one entry with both a push and the
+//! The last phase of `--waiting` and `--scripts`: the leader is cut off just after it has proposed one entry with both a push and the
 //! blocking pop that the push serves. Only one client waits for that list. So if the entry took effect, that client
 //! must get either the element or an error that says that the outcome is unknown.
 //!
@@ -91,6 +91,9 @@ impl Run {
         let mut random = SmallRng::seed_from_u64(self.harness.seed.of("client", number as u64));
         let mut router = ShardClient::new(number, Rc::clone(&self.harness.hosts), Rc::clone(&self.harness.oracle))
             .beginning_at(host);
+        if self.plan.scripts {
+            router = router.by_scripts();
+        }
         tasks::spawn(async move { router.call(&mut random, "", &commands, TIMEOUT).await })
     }
 

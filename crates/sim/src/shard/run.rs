@@ -11,7 +11,7 @@
 //!
 //! - Data directories may be replaced by older copies. No acknowledged write may be lost (`stale_restore.rs`).
 //! - With `--checks`, a follower gets another value than the others, and must be fenced (`divergence.rs`).
-//! - With `--waiting`, leaders are cut off while they serve the pops of blocked clients (`lost_pop.rs`).
+//! - With `--waiting` and `--scripts`, leaders are cut off while they serve the pops of blocked clients (`lost_pop.rs`).
 //! - With `--relaxed`, all hosts lose power at once. A value that WAITAOF counted on two disks must survive.
 //! - With `--relaxed`, random hosts then lose power repeatedly. In the end all replicas must be voters and equal
 //!   (`storm.rs`).
@@ -341,7 +341,7 @@ impl Scenario for Run {
         if self.plan.compares {
             time::timeout(LIVE_WITHIN, self.diverge()).await.map_err(not_well)??;
         }
-        if self.plan.waiting {
+        if self.plan.waiting || self.plan.scripts && !self.plan.logs_scripts {
             time::timeout(LIVE_WITHIN, self.lose_pops()).await.map_err(not_well)??;
         }
         if self.plan.relaxed {

@@ -22,6 +22,7 @@ end
 local time = redis.call('TIME')
 redis.call('RPUSH', 'seen', table.concat(order, ' '), time[1], time[2], math.random(), os.clock(), redis.call('PUBLISH', 'news', ''))
 redis.call('LTRIM', 'seen', -50, -1)
+assert(redis.call('LINDEX', 'seen', -4) == time[2], 'the script does not see its own write')
 redis.pcall('SIM.STEP')
 return redis.call(unpack(ARGV))";
 
