@@ -48,7 +48,9 @@ impl Path<'_> {
     pub(crate) fn may_select_otherwise_on_redis(self) -> bool {
         let is_plain =
             self.0.bytes().all(|byte| byte.is_ascii_graphic() && !b"*?,:\\".contains(&byte)) && !self.0.contains("..");
-        !is_plain && self.parse(Dialect::Frozen).map_or(true, |selectors| syntax::needs_current(&selectors))
+        // Both may parse: `@ in [1]` is a relation here, and `@.in[1]` there.
+        let differs = |dialect| self.parse(dialect).map_or(true, |selectors| syntax::needs_current(&selectors));
+        !is_plain && (differs(Dialect::Frozen) || differs(Dialect::Current))
     }
 
     pub(crate) fn parse(self, dialect: Dialect) -> Outcome<Vec<Selector>> {

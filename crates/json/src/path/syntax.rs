@@ -128,7 +128,7 @@ pub(crate) enum Relation {
     NoneOf,
 }
 
-/// Whether a path that was parsed as [`Dialect::Frozen`] may select other values in [`Dialect::Current`].
+/// Whether a path may select other values in [`Dialect::Current`] than in [`Dialect::Frozen`], if both parse it.
 pub(super) fn needs_current(selectors: &[Selector]) -> bool {
     fn of_term(term: &Term) -> bool {
         match term {
