@@ -61,6 +61,18 @@ fn failed_and_muted_commands_keep_their_places(client: &mut Client) {
 }
 
 #[test]
+fn a_pipeline_runs_whole_if_its_client_closes_without_reading() {
+    let (nodes, sidecar) = cluster_with_sidecar(&[]);
+    let pipeline: Vec<String> = (0..400).map(|number| format!("SET k{number} 1")).collect();
+    for connect in [&|| proxied(&nodes.list[0]), &|| sidecar.client()] as [&dyn Fn() -> Client; 2] {
+        let observer = &mut connect();
+        check(observer, &["FLUSHALL => OK"]);
+        send(&mut connect(), &pipeline);
+        wait_for("all keys", || (observer.run("DBSIZE") == Value::Integer(400)).then_some(()));
+    }
+}
+
+#[test]
 fn muted_transactions_publish_while_results_are_recorded() {
     let server = Server::start(&["--disconnect-when-unavailable", "yes"]);
     let transaction = "MULTI\r\nINCR k\r\nPUBLISH c x\r\nEXEC\r\n";

@@ -174,6 +174,12 @@ impl Connection {
         }
     }
 
+    /// Continues a read that has filled a small buffer, up to `INPUT_BYTES_READ`, which Redis reads at once. A client may
+    /// close without reading its replies. Writing them then fails, and the commands left in the socket never run.
+    pub(super) fn fill_input(&mut self, stream: &mut DynStream) {
+        while self.filled && self.input.capacity() < INPUT_BYTES_READ && self.try_read(stream) {}
+    }
+
     /// Whether more of a pipeline may wait in the socket, and would fit into the same entry. All later reads of that entry
     /// are staged too, so none relies on a lease or a barrier from before its arrival.
     pub(super) fn may_read_ahead(&self) -> bool {
