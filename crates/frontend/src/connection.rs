@@ -189,9 +189,7 @@ impl Connection {
                     stays_open = self.flush(stream).await.is_ok();
                     self.record_latency(arrival);
                     stays_open = stays_open && matches!(self.read(stream).await, Ok(true));
-                    if stays_open {
-                        self.fill_input(stream);
-                    }
+                    self.fill_input(stream);
                     arrival = self.arrival();
                 }
                 Next::Replies => self.await_replies().await,
