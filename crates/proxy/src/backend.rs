@@ -139,11 +139,10 @@ impl control::Backend for Backend {
         })
     }
 
-    fn answer_admin_request(&self, question: Bytes) -> PendingAnswer {
+    fn answer_admin_request(&self, question: Bytes) -> Option<PendingAnswer> {
         let (asker, answer) = oneshot::channel();
-        // If there is no agent, or its queue is full, the sender is dropped and the answer is empty.
-        self.agent.get().map(|agent| agent.try_send((question, asker)));
-        Box::pin(async { answer.await.unwrap_or_default() })
+        self.agent.get()?.try_send((question, asker)).ok()?;
+        Some(Box::pin(async { answer.await.unwrap_or_default() }))
     }
 }
 

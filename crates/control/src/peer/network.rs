@@ -20,8 +20,8 @@ pub trait Backend: Send + Sync {
     /// Handles a forwarded request. Calls come in the order in which the requests arrived. `from` is the sending node,
     /// which may be this node.
     fn answer(self: Arc<Self>, from: NodeId, request: Bytes) -> PendingAnswer;
-    /// Answers a request of the admin API. The answer is empty if this node does not serve such requests.
-    fn answer_admin_request(&self, question: Bytes) -> PendingAnswer;
+    /// Answers a request of the admin API. `None` while the node starts, or has too many such requests.
+    fn answer_admin_request(&self, question: Bytes) -> Option<PendingAnswer>;
 }
 
 /// What a node needs to exchange requests with other nodes.

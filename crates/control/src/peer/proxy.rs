@@ -15,24 +15,28 @@ use crate::peer::messages::{Answer, Request};
 use crate::peer::request::{ask, ask_each};
 
 /// Sends a request of the admin API to the selected nodes, which may include this one. Returns the answers that
-/// arrive in time. The answer of a node that does not know such requests is empty.
+/// arrive in time. The answer of a node that does not know such requests is empty. A starting node has none.
 pub async fn send_admin_request(
     node: &ControlPlane,
     is_selected: impl Fn(NodeId) -> bool,
     question: Bytes,
     timeout: Duration,
 ) -> Vec<(NodeId, Bytes)> {
-    let local = is_selected(node.id())
-        .then(|| tokio::time::timeout(timeout, node.network.backend.answer_admin_request(question.clone())));
+    let local = is_selected(node.id()).then(|| node.network.backend.answer_admin_request(question.clone()));
+    let local = local.flatten().map(|answering| tokio::time::timeout(timeout, answering));
     let mut others = node.other_nodes();
     others.retain(|other| is_selected(other.node));
     let answers = match node.transport() {
         Some(transport) => ask_each(transport, &others, &Request::Admin(question), timeout).await,
         None => Vec::new(),
     };
-    let content = |answer| if let Answer::Admin(bytes) = answer { bytes } else { Bytes::new() };
+    let content = |answer| match answer {
+        Answer::Admin(bytes) => Some(bytes),
+        Answer::NotNow => None,
+        _ => Some(Bytes::new()),
+    };
     let mut all: Vec<_> =
-        others.iter().zip(answers).filter_map(|(to, answer)| Some((to.node, content(answer?)))).collect();
+        others.iter().zip(answers).filter_map(|(to, answer)| Some((to.node, content(answer?)?))).collect();
     if let Some(local) = local {
         all.extend(local.await.ok().map(|answer| (node.id(), answer)));
     }

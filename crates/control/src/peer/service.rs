@@ -120,10 +120,10 @@ impl PeerService for Peers {
                 }
                 Some(Request::Truncated { group, replica }) => Work::Truncated(Arc::clone(&self.node), group, replica),
                 Some(Request::TransferLeader { group, to }) => Work::TransferLeader(Arc::clone(&self.node), group, to),
-                Some(Request::Admin(question)) => {
-                    let answering = self.node.network.backend.answer_admin_request(question);
-                    Work::Boxed(Box::pin(async { Answer::Admin(answering.await).encode() }))
-                }
+                Some(Request::Admin(question)) => match self.node.network.backend.answer_admin_request(question) {
+                    Some(answering) => Work::Boxed(Box::pin(async { Answer::Admin(answering.await).encode() })),
+                    None => Work::Answered(Answer::NotNow.encode()),
+                },
                 Some(Request::Watch(poll)) => Work::Boxed(answer::watch(Arc::clone(&self.node), from, poll)),
                 Some(Request::Configure(call)) => Work::Boxed(coordinator::answer(Arc::clone(&self.node), call)),
                 Some(Request::LoadScripts(group, chunk)) => Work::LoadScripts(Arc::clone(&self.node), group, chunk),
