@@ -120,7 +120,11 @@ impl Service {
 
     /// Stops following the source, and keeps the data as it is.
     async fn stop_following(&self) {
-        let term = self.control.home().leading_term.load(Ordering::Acquire);
+        self.stop_following_in(self.control.home().leading_term.load(Ordering::Acquire)).await;
+    }
+
+    /// Like [`Self::stop_following`]. While the node leads in `term`, it does not resume by itself.
+    async fn stop_following_in(&self, term: u64) {
         self.replication.following.decided_term.store(term, Ordering::Relaxed);
         let Some(source) = self.replication.following.source.lock().take() else { return };
         source.is_over.send_replace(true);
@@ -210,7 +214,8 @@ impl Service {
     async fn check_leadership(self: &Arc<Self>) {
         let home = self.control.home();
         if !home.leads() {
-            self.stop_following().await;
+            // Name no term: the node may just have been elected, and has to follow the source then.
+            self.stop_following_in(0).await;
             return home.shard.follow_source(false);
         }
         let is_new = self.replication.following.decided_term.load(Ordering::Relaxed)
