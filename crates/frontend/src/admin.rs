@@ -58,22 +58,42 @@ const DONE_WITHIN: Duration = Duration::from_secs(10);
 
 /// The error for cancelling an operation that has ended.
 const OVER: &str = "ERR That operation is over";
-/// The error for a node that does not know a `Question`.
-const TOO_OLD: &str = "ERR its version is too old for that";
 
 /// The result of a call. The code of an error decides the status that gRPC reports.
 pub(crate) type CallResult<T = Outcome> = Result<T, ErrorLine>;
+
+/// Why a node that was reached has not answered a `Question`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Unanswered {
+    /// Its version does not know the question.
+    TooOld,
+    Failed(ErrorLine),
+}
+
+impl From<Unanswered> for ErrorLine {
+    fn from(why: Unanswered) -> Self {
+        match why {
+            Unanswered::TooOld => "ERR its version is too old for that".into(),
+            Unanswered::Failed(why) => why,
+        }
+    }
+}
+
+/// What a node has answered to a `Question`.
+type Answer<T> = Result<T, Unanswered>;
 
 /// Encodes the answer to another node's `Question` as JSON.
 fn encode<T: Serialize>(answer: CallResult<T>) -> Vec<u8> {
     json(&answer.map_err(|why| why.to_string()))
 }
 
-/// Decodes an answer from [`encode`]. A node that does not know the question sends an empty answer, which becomes an
-/// error.
-fn decode<T: DeserializeOwned>(answer: &[u8]) -> CallResult<T> {
-    let answer: Result<T, _> = serde_json::from_slice(answer).map_err(|_| TOO_OLD)?;
-    answer.map_err(ErrorLine::new)
+/// Decodes an answer from [`encode`]. A node that does not know the question sends an empty answer.
+fn decode<T: DeserializeOwned>(answer: &[u8]) -> Answer<T> {
+    match serde_json::from_slice::<Result<T, String>>(answer) {
+        Ok(answer) => answer.map_err(|why| Unanswered::Failed(ErrorLine::new(why))),
+        Err(_) if answer.is_empty() => Err(Unanswered::TooOld),
+        Err(why) => Err(Unanswered::Failed(ErrorLine::err(format!("its answer is malformed: {why}")))),
+    }
 }
 
 /// Converts the topology's refusal of a change into an error reply.
@@ -87,7 +107,7 @@ async fn ask<T: DeserializeOwned>(
     is_selected: impl Fn(&str) -> bool,
     question: &Question,
     timeout: Duration,
-) -> BTreeMap<String, CallResult<T>> {
+) -> BTreeMap<String, Answer<T>> {
     let answers =
         control::send_admin_request(&node.control, |id| is_selected(&id.to_string()), json(question).into(), timeout)
             .await;
@@ -97,7 +117,7 @@ async fn ask<T: DeserializeOwned>(
 /// Asks one node to do something, and waits for the outcome.
 async fn request_node<T: DeserializeOwned>(node: &Service, to: &Node, question: &Question) -> CallResult<T> {
     match ask(node, |id| id == to.id, question, DONE_WITHIN).await.remove(&to.id) {
-        Some(answer) => answer.map_err(|why| why.reworded(|why| format!("On {}: {why}", to.address))),
+        Some(answer) => answer.map_err(|why| ErrorLine::from(why).reworded(|why| format!("On {}: {why}", to.address))),
         None => {
             Err(ErrorLine::new(format!("UNCERTAIN {} has not answered: it may or may not have done that", to.address)))
         }
@@ -135,10 +155,11 @@ mod tests {
 
     #[test]
     fn the_error_of_another_node_arrives_with_its_code() {
-        let uncertain: CallResult<u8> = Err("UNCERTAIN it may be done".into());
-        assert_eq!(decode(&encode(uncertain.clone())), uncertain);
+        let uncertain = ErrorLine::from("UNCERTAIN it may be done");
+        assert_eq!(decode::<u8>(&encode::<u8>(Err(uncertain.clone()))), Err(Unanswered::Failed(uncertain)));
         assert_eq!(decode(&encode(Ok(7))), Ok(7));
-        assert_eq!(decode::<u8>(b""), Err("ERR its version is too old for that".into()));
+        assert_eq!(decode::<u8>(b""), Err(Unanswered::TooOld));
+        assert!(matches!(decode::<u8>(b"{"), Err(Unanswered::Failed(_))));
     }
 
     #[test]

@@ -37,8 +37,6 @@ pub(crate) async fn serve(node: Arc<Service>, launcher: Box<dyn Launcher>) {
             let (node, jobs) = (Arc::clone(&node), Rc::clone(&jobs));
             tasks::spawn(async move {
                 let answer = match serde_json::from_slice(&question) {
-                    // The status takes a node that refuses a report for a healthy one of an old version.
-                    Ok(question @ Question::Report) => answer(&node, &jobs, question).await,
                     Ok(_) if Rc::strong_count(&jobs) > QUESTIONS_MAX => {
                         encode::<()>(Err("ERR the node has too many pending admin requests".into()))
                     }

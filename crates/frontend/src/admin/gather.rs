@@ -28,8 +28,8 @@ async fn ask_all<T: DeserializeOwned>(
     nodes.retain(|shown| shown.role != "voter");
     let is_there = |id: &str| nodes.iter().any(|shown| shown.id == id && shown.answers);
     let mut answers = ask(node, is_there, question, work + ANSWER_WITHIN).await;
-    let silent = || Err("ERR it does not answer".into());
-    Ok(nodes.into_iter().map(|shown| (shown.address, answers.remove(&shown.id).unwrap_or_else(silent))).collect())
+    let mut answer_of = |id: &str| Ok(answers.remove(id).ok_or("ERR it does not answer")??);
+    Ok(nodes.into_iter().map(|shown| (shown.address, answer_of(&shown.id))).collect())
 }
 
 pub(crate) async fn hot_keys(node: &Service, request: KeysRequest) -> CallResult<Keys> {

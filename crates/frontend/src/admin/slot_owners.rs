@@ -8,7 +8,7 @@ use resp::ErrorLine;
 use shard::SlotOwnership;
 use topology::{Fence, LoggedSlots, ShardId};
 
-use super::{CallResult, DONE_WITHIN, TOO_OLD, ask, request_node};
+use super::{CallResult, DONE_WITHIN, Unanswered, ask, request_node};
 use crate::not_done::error_line;
 use crate::service::Service;
 
@@ -23,14 +23,13 @@ pub(super) async fn plan(
     survivor: &Node,
     allows_empty: bool,
 ) -> CallResult<(Question, Vec<String>)> {
-    let is_too_old = |why: &ErrorLine| why.to_string() == TOO_OLD;
     let mut answers = ask::<Vec<ReplicaSlots>>(node, |id| cluster.answers(id), &Question::Slots, DONE_WITHIN).await;
     let mut replicas = Vec::new();
     for other in cluster.nodes.iter().filter(|other| other.answers) {
         let address = &other.address;
         match answers.remove(&other.id) {
             Some(Ok(slots)) => replicas.extend(slots),
-            Some(Err(why)) if is_too_old(&why) => {
+            Some(Err(Unanswered::TooOld)) => {
                 let revert = format!(
                     "REVERT the migrations that this copy has missed, because {address} is too old to report its slots"
                 );

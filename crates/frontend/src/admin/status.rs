@@ -9,7 +9,7 @@ use resp::ErrorLine;
 use slot::{SLOT_COUNT, SlotSet};
 use topology::{Group, NodeId, OperationKind, ShardId, SlotMigration, Standing, Topology, View};
 
-use super::{ANSWER_WITHIN, CallResult, ask, stuck_replicas};
+use super::{ANSWER_WITHIN, Answer, CallResult, Unanswered, ask, stuck_replicas};
 use crate::error_reply::superseded;
 use crate::service::Service;
 
@@ -104,13 +104,13 @@ fn on(address: &str) -> String {
 }
 
 /// Adds what the nodes report about their replicas of a shard.
-fn fill_in(shard: &mut Shard, reports: &BTreeMap<String, CallResult<Cluster>>) {
+fn fill_in(shard: &mut Shard, reports: &BTreeMap<String, Answer<Cluster>>) {
     shard.replicas.sort_by(|one, other| one.address.cmp(&other.address));
     let mut newest = 0;
     for replica in &mut shard.replicas {
         let report = reports.get(&replica.node);
         // A node whose version is too old sends no report, so only its reachability is known.
-        replica.is_in_touch = matches!(report, Some(Err(_)));
+        replica.is_in_touch = matches!(report, Some(Err(Unanswered::TooOld)));
         let Some(Ok(report)) = report else { continue };
         let Some(said) = report.shards.iter().find(|said| said.id == shard.id) else { continue };
         let Some(local) = said.replicas.first() else { continue };
@@ -297,5 +297,17 @@ mod tests {
         let mut shard = Shard { replicas: vec![replica], ..Shard::default() };
         fill_in(&mut shard, &[("a".to_owned(), Ok(Cluster::default()))].into());
         assert!(!shard.replicas[0].is_up_to_date());
+    }
+
+    #[test]
+    fn only_an_old_version_counts_as_reachable_without_a_report() {
+        let is_in_touch = |why| {
+            let replicas = vec![Replica { node: "a".to_owned(), ..Replica::default() }];
+            let mut shard = Shard { replicas, ..Shard::default() };
+            fill_in(&mut shard, &BTreeMap::from([("a".to_owned(), Err(why))]));
+            shard.replicas[0].is_in_touch
+        };
+        assert!(is_in_touch(Unanswered::TooOld));
+        assert!(!is_in_touch(Unanswered::Failed("ERR the node has too many pending admin requests".into())));
     }
 }
