@@ -6,6 +6,7 @@ mod joining;
 mod paused_node;
 mod redis_files;
 mod restarted_node;
+mod strict;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -511,12 +512,6 @@ fn a_node_that_waits_for_the_others_requires_the_login() {
     let logs_in =
         || Client::try_connect(wire::local(trio.nodes[0].port), TIMEOUT).ok().map(|mut new| new.run("AUTH secret"));
     wait_for("a login", || logs_in().filter(|reply| *reply == Value::ok()));
-}
-
-#[test]
-fn the_status_warns_of_acl_strict_on_a_replicated_server() {
-    let trio = Trio::start(&["--acl-strict", "yes", "--admin-port", FREE_PORT]);
-    crate::operations::admin_cli::Admin::of(&trio.nodes).await_status(0, "acl-strict has no effect");
 }
 
 #[test]

@@ -62,7 +62,7 @@ pub(super) const STRICT: Param = Param::new(
     DirectiveScope::Node,
     ParamKind::Flag { get: |s| s.acl_strict, set: |s, v| s.acl_strict = v },
     "no",
-    "With yes, a cluster node stops serving clients while it is cut off from the majority, because its ACL users may \
+    "With yes, a node stops serving clients while it is cut off from the majority, because its ACL users may \
      be stale.",
 );
 

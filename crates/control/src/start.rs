@@ -37,9 +37,7 @@ async fn run_node(node: &Arc<ControlPlane>, log_store: DynLogStore, transport: D
     let addresses = node.cluster().map(|cluster| Arc::clone(&cluster.addresses)).unwrap_or_default();
     let transport = PeerTransport::new(transport, addresses, Arc::clone(&node.network.formats.cut_off));
     node.network.set_transport(transport.clone());
-    if node.single_shard().is_none() {
-        tasks::spawn(users_lease::keep_extending(Arc::clone(node)));
-    }
+    tasks::spawn(users_lease::keep_extending(Arc::clone(node)));
     match &node.mode {
         Mode::Cluster(_) => {
             spawn_tasks_of_member(node, &log_store, &transport);

@@ -401,6 +401,11 @@ impl Frontend {
         agent::serve_reports(&self.service).await;
     }
 
+    /// Whether this node may lack a change of the ACL users, because it was cut off or paused.
+    pub fn may_have_outdated_users(&self) -> bool {
+        control::may_have_outdated_users(&self.service.control)
+    }
+
     /// The masters that this node knows, for Sentinel clients.
     pub fn watched(&self) -> SentinelState {
         self.service.watched()

@@ -232,6 +232,11 @@ impl Node {
         self.frontend.serve_reports().await;
     }
 
+    /// Whether this node may lack a change of the ACL users, because it was cut off or paused.
+    pub fn may_have_outdated_users(&self) -> bool {
+        self.frontend.may_have_outdated_users()
+    }
+
     /// The masters that this node knows, for Sentinel clients.
     pub fn watched(&self) -> SentinelState {
         self.frontend.watched()

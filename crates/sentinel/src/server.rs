@@ -48,6 +48,8 @@ const FAILED_LOGIN_NS_MAX: u64 = 2_000_000_000;
 pub trait Watcher: 'static {
     /// Returns a snapshot of the masters' current state.
     fn watched(&self) -> SentinelState;
+    /// Whether another process may have changed the ACL users without this one knowing.
+    fn may_have_outdated_users(&self) -> bool;
     /// Executes a client's request.
     ///
     /// # Errors
@@ -295,7 +297,9 @@ impl<W: Watcher, C: Clock> Connection<'_, W, C> {
                     server.commands.set(server.commands.get() + 1);
                     let (watched, process, users) = (server.watcher.watched(), server.process(), server.config.users());
                     let settings = server.config.current();
-                    let facts = Facts { watched: &watched, process: &process, users: &users, settings: &settings };
+                    let is_cut_off = settings.acl_strict && server.watcher.may_have_outdated_users();
+                    let facts =
+                        Facts { watched: &watched, process: &process, users: &users, settings: &settings, is_cut_off };
                     let next = self.session.run(decoder.arguments(&input[start..]), &facts, &mut self.reply);
                     start += consumed;
                     next

@@ -19,6 +19,9 @@ pub(crate) const HELLO: &str = "__sentinel__:hello";
 const OPERATOR_COMMANDS: &[&str] = &["FAILOVER", "REPLICAOF", "SLAVEOF"];
 
 const NOAUTH: &str = "NOAUTH Authentication required.";
+/// After this code every client library asks its next Sentinel. After CLUSTERDOWN, redis-py would not.
+const CUT_OFF: &str =
+    "LOADING this node is cut off from the majority, and acl-strict is set: it does not know the newest users";
 const WRONGPASS: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 
 /// What the connection does next.
@@ -43,6 +46,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) process: &'a Process,
     pub(crate) users: &'a Users,
     pub(crate) settings: &'a Settings,
+    /// `acl-strict` stops the node from serving.
+    pub(crate) is_cut_off: bool,
 }
 
 /// The state of one client of a Sentinel: its login, its name and its subscriptions.
@@ -127,8 +132,8 @@ impl Session {
         if self.has_lost_user(facts.users) {
             return Next::Close;
         }
-        if !self.is_authenticated && !matches!(name.as_str(), "auth" | "hello" | "quit") {
-            reply.error(NOAUTH);
+        if (!self.is_authenticated || facts.is_cut_off) && !matches!(name.as_str(), "auth" | "hello" | "quit") {
+            reply.error(if self.is_authenticated { CUT_OFF } else { NOAUTH });
             return Next::Command;
         }
         let is_subscriber = self.is_subscribed() && reply.protocol() == Protocol::Resp2;

@@ -477,6 +477,11 @@ const SETTINGS: [&str; 7] = [
 ];
 
 impl<C: Clock> Watcher for Rc<Watch<C>> {
+    /// A Sentinel process shares its users with no other process.
+    fn may_have_outdated_users(&self) -> bool {
+        false
+    }
+
     fn watched(&self) -> SentinelState {
         self.observations.borrow().watched(self.now_ms())
     }

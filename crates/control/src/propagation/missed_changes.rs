@@ -11,6 +11,7 @@ use crate::control_plane::ControlPlane;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask_all;
 use crate::propagation::shared_settings::member::adopt_node_settings;
+use crate::propagation::users_lease;
 
 /// How long the other nodes may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
@@ -22,7 +23,8 @@ pub(crate) async fn fetch(node: &ControlPlane, group: GroupId, others: &[PeerAdd
     let mut answers = ask_all(transport, others, &Request::MissedChanges { group, users_version }, ANSWER_WITHIN);
     let mut answer_count = 0;
     // A majority of the others overlaps every majority that has stored a change.
-    while answer_count * 2 <= others.len()
+    let is_majority = |count: usize| count * 2 > others.len() || others.is_empty();
+    while !is_majority(answer_count)
         && let Some(answer) = answers.next().await
     {
         let Some(Answer::MissedChanges { users, settings }) = answer else { continue };
@@ -34,6 +36,9 @@ pub(crate) async fn fetch(node: &ControlPlane, group: GroupId, others: &[PeerAdd
         }
         adopt_node_settings(node, group, settings);
         answer_count += 1;
+    }
+    if !is_majority(answer_count) {
+        users_lease::revoke(node);
     }
 }
 

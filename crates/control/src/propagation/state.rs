@@ -17,8 +17,8 @@ use crate::propagation::shared_settings::state::SharedSettings;
 #[derive(Default)]
 pub(crate) struct PropagationState {
     pub(super) outdated_users: OutdatedUsers,
-    /// When the lease of `users_lease.rs` was last extended, by the monotonic clock.
-    pub(super) users_lease_ns: AtomicU64,
+    /// When the lease of `users_lease.rs` ends, by the monotonic clock.
+    pub(super) users_lease_end_ns: AtomicU64,
     /// The last payload of the topology's functions that was parsed, and its modules.
     pub(super) parsed_modules: Mutex<(Arc<[u8]>, ModuleTable)>,
     pub(crate) feed_restarts: FeedRestarts,

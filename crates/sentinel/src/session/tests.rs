@@ -11,7 +11,8 @@ fn say_to(session: &mut Session, users: &Users, reply: &mut Reply, line: &str) -
     let (mut bytes, mut ranges) = (Vec::new(), ArgumentRanges::default());
     write_command(&mut bytes, line.split(' ').collect::<Vec<_>>());
     let (watched, process) = (SentinelState::default(), Process::default());
-    let facts = Facts { watched: &watched, process: &process, users, settings: &Settings::defaults() };
+    let facts =
+        Facts { watched: &watched, process: &process, users, settings: &Settings::defaults(), is_cut_off: false };
     let next = session.run(parse_stored(&bytes, &mut ranges).unwrap(), &facts, reply);
     (String::from_utf8(reply.take()).unwrap(), next)
 }

@@ -33,6 +33,10 @@ impl Watcher for NodeWatcher {
         self.0.watched()
     }
 
+    fn may_have_outdated_users(&self) -> bool {
+        self.0.may_have_outdated_users()
+    }
+
     async fn execute(&self, order: SentinelRequest) -> Result<RequestOutcome, String> {
         match order {
             SentinelRequest::Failover(name) => {

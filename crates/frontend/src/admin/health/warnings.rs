@@ -61,12 +61,6 @@ pub(in crate::admin) fn warnings(node: &Service) -> impl Iterator<Item = Warning
         let text = "clients need NO PASSWORD, because the rule nopass overrides requirepass".to_owned();
         warning("requirepass", text, "give the user default a password with ACL SETUSER")
     });
-    let is_replicated = node.control.cluster().is_none() && !node.control.other_nodes().is_empty();
-    let lax = (node.config.current().acl_strict && is_replicated).then(|| {
-        let text =
-            "acl-strict has no effect without a cluster: a server that is cut off keeps serving its users".to_owned();
-        warning("acl-strict", text, "remove the directive here; it still applies on a sidecar")
-    });
-    let others = [open, lax, rotating, runaway, late, unnamed].into_iter().flatten().chain(announced::warnings(node));
+    let others = [open, rotating, runaway, late, unnamed].into_iter().flatten().chain(announced::warnings(node));
     [expiring, unverified, unchecked].into_iter().flatten().chain(unsaved).chain(others)
 }
