@@ -39,7 +39,7 @@ fn without_a_majority_a_client_gets_an_honest_error_or_is_disconnected() {
     a_write_that_reached_no_master_gets_a_definite_error(&trio.nodes[first], &mut told);
     // The client's next pipeline waits again.
     a_write_that_reached_no_master_gets_a_definite_error(&trio.nodes[first], &mut told);
-    info_works_without_the_key_counts(&mut told);
+    monitoring_says_what_is_missing(&mut told);
     assert_eq!(counter(&trio.nodes[first], "proxy_uncertain_replies"), 1);
     configure(&trio.nodes[first], "disconnect-when-unavailable", "yes");
     it_is_closed_after_the_earlier_replies(&trio.nodes[first], proxied(&trio.nodes[first]));
@@ -74,11 +74,14 @@ fn a_write_that_reached_no_master_gets_a_definite_error(node: &Server, client: &
     assert!((SHORT..DEFAULT).contains(&waited), "the errors came after {waited:?}");
 }
 
-fn info_works_without_the_key_counts(client: &mut Client) {
+fn monitoring_says_what_is_missing(client: &mut Client) {
     let info = client.run("INFO").text();
     assert!(info.contains("\nredis_version:") && info.contains("\nunavailable_sections:keyspace\r"), "{info}");
     assert!(!info.contains("# Keyspace"), "{info}");
     assert!(client.run("INFO keyspace").is_error("MASTERDOWN "));
+    assert!(client.run("SLOWLOG RESET").is_error("TRYAGAIN "));
+    let newest = client.run("SLOWLOG GET 1").elements()[0].elements();
+    assert!(newest[3].elements()[0].text().contains("incomplete"), "{newest:?}");
 }
 
 /// The proxy's own node is paused for longer than `proxy-timeout`, while the master runs the commands.

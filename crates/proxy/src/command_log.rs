@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use bytes::Bytes;
-use resp::Reply;
+use resp::{Protocol, Reply};
 
 use crate::encoded::{each, line};
 
@@ -13,6 +13,17 @@ pub(crate) fn merged<'a>(logs: impl Iterator<Item = &'a Bytes>) -> Vec<&'a [u8]>
     entries.sort_by_cached_key(|entry| (Reverse(time_and_id(entry)), *entry));
     entries.dedup();
     entries
+}
+
+/// A log whose only entry tells the reader that the log of a master is missing.
+pub(crate) fn omission(now_ms: u64) -> Bytes {
+    let mut log = Reply::new(Protocol::Resp2);
+    log.array(1);
+    log.array(6);
+    [0, i64::try_from(now_ms / 1000).unwrap_or_default(), 0].into_iter().for_each(|number| log.integer(number));
+    log.array(1);
+    ["... (incomplete: the master of a shard does not answer)", "", ""].iter().for_each(|text| log.bulk(text));
+    log.into_bytes().into()
 }
 
 fn time_and_id(entry: &[u8]) -> Option<(i64, i64)> {

@@ -10,6 +10,7 @@ use resp::{ArgumentRanges, Protocol, Reply, parse_stored};
 use shard::{NodeMemory, Transit, TransitClaim};
 use slot::Slot;
 
+use crate::command_log;
 use crate::merge::Merge;
 use crate::plan::{Destination, Part, Plan, any_slot, plan, plan_on_shards};
 use crate::spanning_scripts::SpanningScripts;
@@ -27,6 +28,9 @@ const TOO_MANY_REPLY_BYTES: &str =
 
 const NO_TRANSACTIONS: &str = "CROSSSLOT Keys on several shards need a newer version on some node of the cluster, or \
     hold-formats is set";
+
+const PARTLY_RESET: &str =
+    "TRYAGAIN the master of a shard does not answer: only the logs of the other nodes were reset";
 
 /// What a command may do besides replying. That decides what the proxy does if the reply is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,12 +171,15 @@ impl QueuedForward {
             || matches!(self.spec.handler, Handler::Node(NodeCommand::Observe(_)))
     }
 
-    /// Completes a command for monitoring without the shards that have no master.
-    pub(crate) fn omit_unavailable_shards(&mut self) {
+    /// Completes a command for monitoring without the shards that have no master. Its reply says that some are missing.
+    pub(crate) fn omit_unavailable_shards(&mut self, now_ms: u64) {
         match self.plan.merge {
             Merge::Info(_) => self.replies.clear(),
-            Merge::CommandLog { .. } => self.replies.retain(Option::is_some),
-            _ => self.replies = vec![Some(Bytes::from_static(b"+OK\r\n"))],
+            Merge::CommandLog { .. } => {
+                self.replies.retain(Option::is_some);
+                self.replies.push(Some(command_log::omission(now_ms)));
+            }
+            _ => self.replies = vec![Some(error(PARTLY_RESET))],
         }
     }
 
