@@ -168,6 +168,11 @@ impl Client {
         has_more
     }
 
+    /// Tells the server that nothing more will be sent. Replies still arrive.
+    pub(crate) fn close_output(&self) {
+        self.stream.shutdown(std::net::Shutdown::Write).expect("it is connected");
+    }
+
     /// Reads everything until the server closes the connection.
     pub(crate) fn until_closed(&mut self) -> io::Result<Vec<u8>> {
         let mut rest = self.input.split_off(self.at);

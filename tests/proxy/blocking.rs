@@ -42,6 +42,34 @@ fn no_element_is_popped_for_a_client_that_has_left() {
 }
 
 #[test]
+fn a_client_that_closes_its_side_loses_only_a_command_that_blocks() {
+    let (nodes, sidecar) = cluster_with_sidecar(&[]);
+    let observer = &mut proxied(&nodes.list[0]);
+    let ready = ["RPUSH {b} 1 2", "XADD {b}stream 1-0 f v"];
+    for connect in [&|| proxied(&nodes.list[0]), &|| sidecar.client()] as [&dyn Fn() -> Client; 2] {
+        for (line, expected) in [
+            ("BLPOP {b} 0", Some("[{b} 1]")),
+            ("BLPOP {a} {b} 0", Some("[{b} 1]")),
+            ("XREAD BLOCK 0 STREAMS {b}stream 0", Some("[[{b}stream [[1-0 [f v]]]]]")),
+            ("WAIT 0 0", Some("0")),
+            ("BLPOP {a} 0", None),
+            ("BLPOP {a} {c} 0", None),
+            ("WAIT 5 0", None),
+        ] {
+            check(observer, &["FLUSHALL => OK"]);
+            let client = &mut connect();
+            send(client, &[ready[0], ready[1], line, "SET later 1"]);
+            client.close_output();
+            for reply in ["2", "1-0"].into_iter().chain(expected.into_iter().flat_map(|reply| [reply, "OK"])) {
+                assert_eq!(receive(client), reply, "{line}");
+            }
+            assert_eq!(client.until_closed().expect("a close"), b"", "{line}");
+            check(observer, &[format!("EXISTS later => {}", u8::from(expected.is_some()))]);
+        }
+    }
+}
+
+#[test]
 fn a_silent_proxy_gets_no_element_until_it_answers_again() {
     let (nodes, mut sidecar) = cluster_with_sidecar(&[]);
     let (master, producer) = (&nodes.list[0], &mut nodes.client(0));

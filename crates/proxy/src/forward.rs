@@ -75,6 +75,8 @@ pub struct Forwarder {
     pub client_context: ClientContext,
     /// Set for a blocking command. Receives the reason if CLIENT UNBLOCK ends the wait.
     pub ending: Option<UnblockReceiver>,
+    /// The commands have been sent before, or have waited for a leader.
+    pub is_retry: bool,
     /// The value of `proxy-timeout`.
     pub timeout: Duration,
     /// The value of `proxy-pipeline-order`.
@@ -170,6 +172,7 @@ impl Forwarder {
                 break;
             }
             if round.must_wait && !round.has_found_transaction || !round.has_progressed {
+                self.is_retry |= round.must_wait;
                 patience.pause(self.node.control.watch_leaders()).await;
             }
             if let Some(shard_map) = self.node.control.shard_map() {
@@ -360,6 +363,7 @@ impl Forwarder {
             has_unstored_effect,
             patience,
             ending,
+            is_retry: self.is_retry,
             allowance,
         })
     }
@@ -437,6 +441,7 @@ impl Forwarder {
         if round.has_found_transaction {
             self.forward_queue.coordinate_scripts(&self.links.spanning_scripts);
         }
+        self.is_retry |= outcome.end != End::Resend;
         if !matches!(outcome.end, End::Done | End::Resend) {
             self.links.end(parts.shard);
         }
@@ -447,7 +452,7 @@ impl Forwarder {
         let in_cluster = self.node.control.serves_cluster();
         for item in &mut self.forward_queue.items {
             if item.is_for_monitoring() && item.replies.contains(&None) {
-                item.omit_unavailable_shards();
+                item.omit_unavailable_shards(self.node.clock.wall_ms());
                 continue;
             }
             self.has_failed |= item.replies.contains(&None);

@@ -33,7 +33,7 @@ const WATCH_LEADER_AFTER: Duration = Duration::from_millis(50);
 /// CLIENT UNBLOCK may reach the backend before the command has blocked there, so the proxy repeats it after this time.
 const UNBLOCK_AGAIN_AFTER: Duration = Duration::from_millis(10);
 
-/// Receives the reason if CLIENT UNBLOCK ends the command's wait.
+/// Receives the reason if CLIENT UNBLOCK or the client's departure ends the command's wait.
 pub(crate) type UnblockReceiver = watch::Receiver<Option<UnblockReason>>;
 
 /// The replies and markers for the first commands of a request, and what is known about the other commands.
@@ -113,6 +113,8 @@ pub(crate) struct ShardCall<'a> {
     pub(crate) patience: &'a Patience,
     /// Set for a blocking command.
     pub(crate) ending: Option<UnblockReceiver>,
+    /// The command has been sent before, or has waited for a leader.
+    pub(crate) is_retry: bool,
     pub(crate) allowance: Option<&'a ReplyAllowance>,
 }
 
@@ -180,7 +182,9 @@ impl ShardCall<'_> {
         // Without an id, the old leader's answer is the only way to learn the outcome of a write.
         let may_leave = !self.has_unstored_effect && (id.is_some() || !self.writes);
         let mut extra = ALLOWANCE_PER_MIB * u32::try_from(self.run.commands.len() >> 20).unwrap_or(u32::MAX);
-        self.stop_if_hung_up().await;
+        if self.is_retry {
+            self.stop_if_hung_up().await;
+        }
         let mut answering = send(self.run.encode(), self.usual_wait() + NETWORK_ALLOWANCE + extra);
         let (mut pieces, mut is_first, mut is_blocked) = (Vec::new(), true, false);
         loop {
@@ -202,7 +206,8 @@ impl ShardCall<'_> {
             }
             let is_working = state == Progress::Working || state == Progress::More && has_error_texts;
             // While the command was blocked, the client was waiting for an element, and not for a leader.
-            if is_working || is_blocked || state == Progress::More && !content.is_empty() {
+            let has_replies = state == Progress::More && !content.is_empty();
+            if is_working || is_blocked || has_replies {
                 self.patience.restart();
             }
             (is_first, is_blocked, extra) = (false, is_working && self.ending.is_some(), Duration::ZERO);
@@ -219,14 +224,15 @@ impl ShardCall<'_> {
                 refusal => return Outcome::without_replies(self.refused(refusal, content)),
             }
             let wait = if is_blocked { BLOCKED_ANSWERS_WITHIN } else { self.usual_wait() };
-            self.stop_if_hung_up().await;
+            if !has_replies {
+                self.stop_if_hung_up().await;
+            }
             answering = send(Request::Continue { number, wait_ms: millis(wait) }.encode(), wait + NETWORK_ALLOWANCE);
         }
     }
 
     /// Never completes if the client of a blocking command has closed its socket, because each message tells the leader
-    /// that the client is there ([`crate::roll_call`]). The client's connection finds the close too, and drops the
-    /// request.
+    /// that the client is there ([`crate::roll_call`]). The client is killed, so its connection drops the request.
     async fn stop_if_hung_up(&self) {
         if self.ending.is_some() && self.node.clients.kill_if_hung_up(self.client) {
             std::future::pending::<()>().await;
@@ -320,7 +326,7 @@ async fn unblock(ending: Option<UnblockReceiver>, tell: impl Fn(bool)) {
     };
     let Some(reason) = reason else { return std::future::pending().await };
     loop {
-        tell(reason == UnblockReason::Error);
+        tell(reason != UnblockReason::Timeout);
         sleep(UNBLOCK_AGAIN_AFTER).await;
     }
 }

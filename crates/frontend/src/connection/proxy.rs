@@ -7,11 +7,12 @@ use commands::Spec;
 use platform::DynStream;
 use proxy::forward::Forwarder;
 use resp::Reply;
+use shard::{UNBLOCKED, UnblockReason};
 use tokio::sync::watch;
 
 use super::Connection;
 use super::blocked::ShownAsBlocked;
-use crate::client::registry::WaitsOn;
+use crate::client::registry::{WaitsOn, end_once};
 
 impl Connection {
     /// Forwards the queued commands to the leaders of their shards, and appends the replies.
@@ -40,6 +41,9 @@ impl Connection {
     }
 
     /// Forwards a blocking command, which may wait forever. `false`: the connection has to close.
+    ///
+    /// If the client closes its side, the command is unblocked and not dropped: one that does not block gets its reply,
+    /// and the commands behind it run.
     pub(super) async fn forward_blocking(&mut self, spec: &'static Spec, stream: &mut DynStream) -> bool {
         let forward_queue = std::mem::take(&mut self.exchange.forward_queue);
         let protocol = self.exchange.reply.protocol();
@@ -48,9 +52,11 @@ impl Connection {
         forwarder.ending = Some(ended);
         // The parts of a query may be much larger than its reply.
         forwarder.reply_bytes_max = self.forwarded_bytes_max().filter(|_| !spec.is_query());
-        let waits_on = WaitsOn::Copies(Arc::new(ending));
+        let ending = Arc::new(ending);
+        let waits_on = WaitsOn::Copies(Arc::clone(&ending));
         let blocked = ShownAsBlocked::new(&self.session.client, &self.io.node.clients, waits_on, spec.name);
         let (mailbox, mut reply) = (Rc::clone(&self.mailbox), Reply::new(protocol));
+        let mut has_left = false;
         {
             let running = forwarder.run(0, &mut reply);
             tokio::pin!(running);
@@ -59,16 +65,23 @@ impl Connection {
                     tokio::select! {
                         biased;
                         () = &mut running => None,
-                        read = self.read_some(stream) => Some(matches!(read, Ok(true))),
+                        read = self.read_some(stream), if !has_left => Some(read),
                     }
                 });
                 match input.await {
                     Some(None) => break,
-                    Some(Some(true)) => (),
+                    Some(Some(Ok(true))) => (),
+                    Some(Some(read)) if self.is_hangup(&read) => {
+                        has_left = true;
+                        end_once(&ending, UnblockReason::ClientGone);
+                    }
                     // Dropping the forwarder ends the command.
-                    Some(Some(false)) | None => return false,
+                    Some(Some(_)) | None => return false,
                 }
             }
+        }
+        if has_left && is_unblocked_error(reply.as_bytes()) {
+            return false;
         }
         drop(blocked);
         self.session.audit_deferred_reply(reply.as_bytes());
@@ -77,4 +90,8 @@ impl Connection {
         self.end_forwarding(forwarder, start);
         true
     }
+}
+
+fn is_unblocked_error(reply: &[u8]) -> bool {
+    reply.strip_prefix(b"-").is_some_and(|line| line.starts_with(UNBLOCKED.as_bytes()))
 }

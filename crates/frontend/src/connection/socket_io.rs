@@ -243,6 +243,15 @@ impl Connection {
         Ok(bytes > 0 && !self.is_over_query_limit())
     }
 
+    /// Whether this result of [`Self::read_some`] says that the client has closed its side, and not that it has exceeded
+    /// a limit.
+    pub(super) fn is_hangup(&self, read: &io::Result<bool>) -> bool {
+        match read {
+            Ok(_) => self.input_ended,
+            Err(why) => matches!(why.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof),
+        }
+    }
+
     /// Reads more input, and returns how many bytes that was.
     async fn read_input(&mut self, stream: &mut DynStream) -> io::Result<usize> {
         if !self.outgoing.is_empty() || self.input_ended {

@@ -33,7 +33,6 @@ pub(crate) async fn run(
 ) -> Result<Bytes, Stop> {
     let (node, began, mut work) = (coordinator.sender.node, Instant::now(), Work::Command(raw));
     let mut waiting = None;
-    coordinator.is_blocking = true;
     loop {
         let reply = coordinator.run(&mut work).await?;
         // Leave the line only now, so that the next client sees what this transaction has left.
@@ -46,6 +45,7 @@ pub(crate) async fn run(
         let Some(wait) = commands::wait_of(spec, arguments).filter(|_| commands::is_null(&reply)) else {
             return Ok(reply);
         };
+        coordinator.has_blocked = true;
         let StepSender { client_context, address, timeout, .. } = coordinator.sender;
         let links = waiting.insert(coordinator.sender.links.sibling());
         let mut sender = StepSender { node, links, client_context, address, timeout, replies: None };
@@ -58,7 +58,7 @@ pub(crate) async fn run(
         tokio::select! {
             biased;
             Ok(reason) = ending.wait_for(Option::is_some) => {
-                let is_error = *reason == Some(UnblockReason::Error);
+                let is_error = *reason != Some(UnblockReason::Timeout);
                 return Ok(if is_error { error(UNBLOCKED) } else { null_array(operation.protocol) });
             }
             () = time_is_up => return Ok(null_array(operation.protocol)),
