@@ -4,7 +4,7 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, BinaryHeap};
 
-use keyspace::murmur64;
+use keyspace::{murmur64, parse_double};
 use module_api::{Budget, Outcome};
 
 use crate::Value;
@@ -13,6 +13,9 @@ use crate::limits::{Memory, spend_bytes};
 use crate::reducer::Function;
 use crate::value::{Key, put_optional, take_optional};
 use crate::wire::{intact, put_bytes, put_count, put_double, take_bytes, take_count, take_double};
+
+const ARRAY_OF_NUMBERS: &str = "SEARCH_VALUE_BAD A reducer cannot compute with a JSON array: LOAD one element by its path, \
+    or make the field SORTABLE to use the first";
 
 pub(crate) enum Reduction {
     Count(usize),
@@ -162,6 +165,10 @@ impl Reduction {
         memory: &mut Memory,
     ) -> Outcome {
         let elements = value.map(Value::elements).unwrap_or_default();
+        let computes = matches!(self, Self::Statistic(..) | Self::Extreme(_) | Self::Quantile { .. });
+        if computes && elements.iter().any(is_array_of_numbers) {
+            return Err(ARRAY_OF_NUMBERS.into());
+        }
         let numbers_of_elements = elements.iter().filter_map(Value::to_number);
         match self {
             Self::Count(count) => *count += 1,
@@ -279,6 +286,13 @@ impl Reduction {
             }
         }
     }
+}
+
+/// Whether a value is the text of a JSON array with numbers, which a sum would leave out in silence.
+fn is_array_of_numbers(value: &Value) -> bool {
+    let Value::Text(text) = value else { return false };
+    let [b'[', elements @ .., b']'] = &text[..] else { return false };
+    elements.split(|byte| *byte == b',').any(|element| parse_double(element).is_some())
 }
 
 fn put_items<I: IntoIterator<IntoIter: ExactSizeIterator>>(

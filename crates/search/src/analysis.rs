@@ -240,7 +240,7 @@ mod tests {
         ];
         let mut random = keyspace::Random::new(1);
         for letters in alphabets.map(|alphabet| alphabet.chars().collect::<Vec<_>>()) {
-            for _ in 0..800 {
+            for _ in 0..1500 {
                 let word: String = (0..=random.below(9)).map(|_| letters[random.below(letters.len())]).collect();
                 (0..LANGUAGES.len()).for_each(|at| assert!(!Language(at).stem(word.as_bytes()).is_empty()));
                 assert!(phonetic_code(word.as_bytes()).is_none_or(|code| code.len() <= 4));
