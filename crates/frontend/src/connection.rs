@@ -250,13 +250,11 @@ impl Connection {
         if self.session.client.is_backend() {
             self.session.apply_client_context(&mut self.exchange);
         }
-        if !self.session.renew_user() {
+        self.refresh_limits();
+        // Check the contact BEFORE the user: a node that has just caught up has other users.
+        if !self.session.login.renew_contact(&self.io.node, self.settings.acl_strict) || !self.session.renew_user() {
             return Next::Abort;
         }
-        self.refresh_limits();
-        self.session
-            .login
-            .set_cut_off(self.settings.acl_strict && control::may_have_outdated_users(&self.io.node.control));
         self.session.renew_routes();
         if !Arc::ptr_eq(&self.replica, &self.session.replica) {
             self.replica = Rc::new(Arc::clone(&self.session.replica));

@@ -20,7 +20,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::broadcast;
 
 use crate::audit::RecordAudit;
-use crate::session::{Facts, Next, Session};
+use crate::session::{CUT_OFF, Facts, Next, Session};
 
 /// How often the masters' state is checked for changes while there are subscribers.
 const POLL_EVERY: Duration = Duration::from_millis(50);
@@ -157,6 +157,10 @@ impl<W: Watcher, C: Clock> SentinelServer<W, C> {
             let _ = write(&mut stream, b"-ERR max number of clients reached\r\n").await;
             return;
         }
+        if self.is_cut_off() {
+            // A login without a password, or by a certificate, would outlast the cut. The write does not wait.
+            return drop(stream.write_all(format!("-{CUT_OFF}\r\n").as_bytes()).await);
+        }
         self.accepted.set(self.accepted.get() + 1);
         self.clients.set(self.clients.get() + 1);
         let mut session = Session::new(self.accepted.get(), address, &self.config.users());
@@ -180,6 +184,11 @@ impl<W: Watcher, C: Clock> SentinelServer<W, C> {
             totals: (self.accepted.get(), self.commands.get()),
             ..self.process.clone()
         }
+    }
+
+    /// Whether `acl-strict` stops the node from serving.
+    fn is_cut_off(&self) -> bool {
+        self.config.current().acl_strict && self.watcher.may_have_outdated_users()
     }
 
     /// Counts a failed login, and returns how long its reply is delayed.
@@ -295,9 +304,9 @@ impl<W: Watcher, C: Clock> Connection<'_, W, C> {
                 Ok(Decoded::Command { consumed }) => {
                     let server = self.server;
                     server.commands.set(server.commands.get() + 1);
+                    let is_cut_off = server.is_cut_off();
                     let (watched, process, users) = (server.watcher.watched(), server.process(), server.config.users());
                     let settings = server.config.current();
-                    let is_cut_off = settings.acl_strict && server.watcher.may_have_outdated_users();
                     let facts =
                         Facts { watched: &watched, process: &process, users: &users, settings: &settings, is_cut_off };
                     let next = self.session.run(decoder.arguments(&input[start..]), &facts, &mut self.reply);

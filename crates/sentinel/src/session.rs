@@ -20,7 +20,7 @@ const OPERATOR_COMMANDS: &[&str] = &["FAILOVER", "REPLICAOF", "SLAVEOF"];
 
 const NOAUTH: &str = "NOAUTH Authentication required.";
 /// After this code every client library asks its next Sentinel. After CLUSTERDOWN, redis-py would not.
-const CUT_OFF: &str =
+pub(crate) const CUT_OFF: &str =
     "LOADING this node is cut off from the majority, and acl-strict is set: it does not know the newest users";
 const WRONGPASS: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 
@@ -132,8 +132,12 @@ impl Session {
         if self.has_lost_user(facts.users) {
             return Next::Close;
         }
-        if (!self.is_authenticated || facts.is_cut_off) && !matches!(name.as_str(), "auth" | "hello" | "quit") {
-            reply.error(if self.is_authenticated { CUT_OFF } else { NOAUTH });
+        if facts.is_cut_off && name != "quit" {
+            reply.error(CUT_OFF);
+            return Next::Command;
+        }
+        if !self.is_authenticated && !matches!(name.as_str(), "auth" | "hello" | "quit") {
+            reply.error(NOAUTH);
             return Next::Command;
         }
         let is_subscriber = self.is_subscribed() && reply.protocol() == Protocol::Resp2;

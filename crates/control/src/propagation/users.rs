@@ -20,6 +20,7 @@ use crate::peer::messages::{Answer, Request};
 use crate::peer::queries::ask_read_index;
 use crate::peer::request::{ask, ask_each};
 use crate::propagation::topology_changes::change_topology;
+use crate::propagation::users_lease;
 use crate::upgrade::negotiation::{agree_now, may_write};
 
 /// How long a client waits until all nodes have the new users.
@@ -135,21 +136,28 @@ pub(crate) fn propose_users_of_peer(node: &ControlPlane, group: GroupId, users: 
     }
 }
 
-/// Waits until every other node has the users of this version or a later one. After 2 s this gives up and logs the
-/// missing nodes, which get the users as soon as they are reachable again. Does not wait for a failed node.
+/// Waits until every other node has the users of this version or a later one. After 2 s (7 s with `acl-strict`) this
+/// gives up and logs the missing nodes, which get the users as soon as they are reachable again. Does not wait for a
+/// failed node.
 pub async fn users_are_everywhere(control: &ControlPlane, version: u64) {
+    let is_strict = control.config.current().acl_strict;
+    let timeout = if is_strict { users_lease::STOPS_WITHIN } else { EVERYWHERE_WITHIN };
+    let has_stopped = |node: &PeerAddress| {
+        control.has_failed(node.node)
+            && (!is_strict || Duration::from_millis(control.unanswered_ms(node.node)) >= timeout)
+    };
     let mut missing = control.other_nodes();
     let asking = async {
         loop {
             missing = without_users(control, &missing, version).await;
-            let proxies_have_them = control.network.downstream.users_versions().iter().all(|known| *known >= version);
-            if proxies_have_them && missing.iter().all(|node| control.has_failed(node.node)) {
+            let of_proxies = control.network.downstream.users_versions(is_strict);
+            if of_proxies.iter().all(|known| *known >= version) && missing.iter().all(has_stopped) {
                 return;
             }
             tokio::time::sleep(ASK_AGAIN_AFTER).await;
         }
     };
-    let is_done = tokio::time::timeout(EVERYWHERE_WITHIN, asking).await.is_ok();
+    let is_done = tokio::time::timeout(timeout, asking).await.is_ok();
     if !is_done && !missing.is_empty() {
         let nodes = missing.iter().map(|node| control.name_of(node.node)).collect::<Vec<_>>().join(" ");
         tracing::warn!(version, nodes, "these nodes could not be reached, and have the users from before");

@@ -2,7 +2,7 @@
 //!
 //! The node extends a lease while it is in contact with the group that stores the users. The lease also runs out while
 //! the process is paused. Contact alone does not renew it then, because the first messages after a pause are old: a read
-//! barrier does.
+//! barrier does. A proxy-only node gets its lease from the reports of members that are in contact.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,8 +14,12 @@ use crate::control_plane::ControlPlane;
 use crate::peer::queries::ask_read_index;
 use crate::propagation::read_barrier::topology_read_barrier;
 
-/// This is longer than an election, and shorter than the time for which a change of the users waits for each node.
-const LEASE_NS: u64 = 1_500_000_000;
+/// This is longer than an election.
+const LEASE: Duration = Duration::from_millis(1500);
+/// The lease of a proxy-only node begins when it sends a poll, and must outlast that poll and the next.
+pub(crate) const PROXY_LEASE: Duration = Duration::from_secs(5);
+/// A node that loses contact notices that within 2 s, and may give a proxy-only node a lease until then.
+pub(crate) const STOPS_WITHIN: Duration = PROXY_LEASE.saturating_add(Duration::from_secs(2));
 const EXTEND_EVERY: Duration = Duration::from_millis(400);
 
 /// Whether this node has been cut off from the other nodes, or paused, and has not caught up since.
@@ -29,16 +33,21 @@ pub(crate) fn revoke(node: &ControlPlane) {
     node.propagation.users_lease_end_ns.store(0, Ordering::Release);
 }
 
+/// Records that the node had the newest users at this time.
+pub(crate) fn extend(node: &ControlPlane, from_ns: u64, lease: Duration) {
+    let end_ns = from_ns + u64::try_from(lease.as_nanos()).expect("it is seconds");
+    node.propagation.users_lease_end_ns.fetch_max(end_ns, Ordering::Release);
+}
+
 /// Runs for as long as the node does.
 pub(crate) async fn keep_extending(node: Arc<ControlPlane>) {
-    let extend = |from_ns: u64| node.propagation.users_lease_end_ns.store(from_ns + LEASE_NS, Ordering::Release);
-    extend(node.clock.monotonic_ns());
+    extend(&node, node.clock.monotonic_ns(), LEASE);
     loop {
         let began_ns = node.clock.monotonic_ns();
         let is_current = !node.config.current().acl_strict
             || is_in_contact(&node) && (!may_have_outdated_users(&node) || catch_up(&node).await);
         if is_current {
-            extend(began_ns);
+            extend(&node, began_ns, LEASE);
         }
         // A node without a valid lease refuses its clients, so it tries again soon.
         let pause = if is_current { node.until_next(EXTEND_EVERY) } else { EXTEND_EVERY / 8 };
@@ -47,7 +56,11 @@ pub(crate) async fn keep_extending(node: Arc<ControlPlane>) {
 }
 
 fn is_in_contact(node: &ControlPlane) -> bool {
-    if node.is_replicated_server() { node.home().is_in_touch() } else { !node.is_cut_off() }
+    if node.is_replicated_server() {
+        node.home().is_in_touch()
+    } else {
+        node.upstream().is_none() && !node.is_cut_off()
+    }
 }
 
 /// Passes a read barrier of the group that stores the users. Returns false if that takes too long.

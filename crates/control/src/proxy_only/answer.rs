@@ -33,12 +33,13 @@ const UNREADABLE: &str = "it cannot read the request of this proxy: upgrade the 
 
 /// How many proxy-only nodes get their routes and users from this node.
 pub fn proxy_only_count(node: &ControlPlane) -> usize {
-    node.network.downstream.users_versions().len()
+    node.network.downstream.users_versions(false).len()
 }
 
 /// The oldest version of the ACL users on this node and on the proxy-only nodes that poll it.
 pub(crate) fn oldest_users_version(node: &ControlPlane) -> u64 {
-    node.network.downstream.users_versions().into_iter().fold(node.config.durable_users_version(), u64::min)
+    let of_proxies = node.network.downstream.users_versions(node.config.current().acl_strict);
+    of_proxies.into_iter().fold(node.config.durable_users_version(), u64::min)
 }
 
 /// Answers a [`Watch`].

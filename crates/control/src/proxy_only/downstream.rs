@@ -11,6 +11,7 @@ use raft::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::propagation::users_lease::PROXY_LEASE;
 use crate::proxy_only::feed::{Feed, PROXIES_MAX};
 use crate::proxy_only::messages::Watch;
 use crate::proxy_only::table::RouteTable;
@@ -43,6 +44,11 @@ struct Watcher {
 impl Watcher {
     fn is_present(&self, now: Instant) -> bool {
         self.open_polls > 0 || now < self.answered_at + POLLS_AGAIN_WITHIN
+    }
+
+    /// Whether the proxy may still serve clients under `acl-strict`.
+    fn may_have_lease(&self, now: Instant) -> bool {
+        self.open_polls > 0 || now < self.answered_at + PROXY_LEASE
     }
 }
 
@@ -80,7 +86,8 @@ impl Downstream {
     pub(super) fn open_poll(&self, proxy: NodeId, watch: &Watch) -> Option<OpenPoll<'_>> {
         let (mut watchers, now) = (self.watchers.lock(), Instant::now());
         if !watchers.contains_key(&proxy) {
-            watchers.retain(|_, watcher| watcher.is_present(now));
+            let is_full = watchers.len() >= PROXIES_MAX;
+            watchers.retain(|_, watcher| watcher.is_present(now) || !is_full && watcher.may_have_lease(now));
             if watchers.len() >= PROXIES_MAX {
                 return None;
             }
@@ -90,10 +97,12 @@ impl Downstream {
         Some(OpenPoll { downstream: self, proxy })
     }
 
-    /// The version of the users on each proxy that polls this member.
-    pub(crate) fn users_versions(&self) -> Vec<u64> {
+    /// The version of the users on each proxy that polls this member. With `is_strict`, a proxy that has fallen silent
+    /// counts until its lease has ended.
+    pub(crate) fn users_versions(&self, is_strict: bool) -> Vec<u64> {
         let (watchers, now) = (self.watchers.lock(), Instant::now());
-        watchers.values().filter(|watcher| watcher.is_present(now)).map(|watcher| watcher.watch.users_version).collect()
+        let counts = |watcher: &&Watcher| if is_strict { watcher.may_have_lease(now) } else { watcher.is_present(now) };
+        watchers.values().filter(counts).map(|watcher| watcher.watch.users_version).collect()
     }
 
     /// Ends the open polls if a proxy has older modules than this version. Returns the oldest of all these versions.

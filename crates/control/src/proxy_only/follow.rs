@@ -19,10 +19,12 @@ use crate::control_plane::ControlPlane;
 use crate::peer::addresses::{PeerTransport, any_node_at};
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ANSWER_WITHIN;
+use crate::propagation::users_lease;
 use crate::proxy_only::messages::{POLL_WAIT, Report, Watch, Watched};
 use crate::proxy_only::pubsub::{self, Fetchers};
 use crate::proxy_only::sources::{POLLERS, Source, Sources};
 use crate::proxy_only::upstream::Upstream;
+use raft::Clock as _;
 
 /// The pause before a poller asks another node.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -105,6 +107,7 @@ impl Follower {
         loop {
             let users_version = self.sources.borrow().users_version();
             let (cluster, modules_version) = (self.upstream.cluster(), self.upstream.modules.read().0);
+            let asked_ns = self.node.clock.monotonic_ns();
             let report = match self.ask(to, Watch { cluster, seen, users_version, modules_version }).await {
                 Ok(report) => report,
                 Err(ended) => return ended,
@@ -126,6 +129,12 @@ impl Follower {
                 self.logged.borrow_mut().remove(&to.address);
                 self.node.config.adopt_shared_values(report.cluster.0, &access.shared_values);
                 self.update(poller, Some(Source { node: report.node, table, access }));
+            }
+            if report.is_in_touch {
+                users_lease::extend(&self.node, asked_ns, users_lease::PROXY_LEASE);
+                // The report was late, perhaps after a pause. Without a stamp, the next poll is answered at once.
+                let age = Duration::from_nanos(self.node.clock.monotonic_ns() - asked_ns);
+                seen = seen.filter(|_| age + POLL_WAIT < users_lease::PROXY_LEASE);
             }
             let Some(known) = self.upstream.table() else { continue };
             let has_better = !report.is_in_touch && known.members.len() > POLLERS;

@@ -21,6 +21,8 @@ pub(crate) struct Login {
     identity: Identity,
     /// With `acl-strict`: the node is cut off from its cluster, and refuses commands.
     is_cut_off: bool,
+    /// Set if the client has connected in that state: the version of the users that have logged it in.
+    unconfirmed_version: Option<u64>,
     /// Set after a failed login: how long its reply is delayed.
     failure_delay: Option<Duration>,
 }
@@ -28,15 +30,22 @@ pub(crate) struct Login {
 impl Login {
     /// Creates the login state of a new connection.
     pub(crate) fn new(node: &Service, client: &Client) -> Self {
-        Self { identity: Identity::first(node, client), is_cut_off: false, failure_delay: None }
+        let is_cut_off = node.config.current().acl_strict && control::may_have_outdated_users(&node.control);
+        let identity = Identity::first(node, client);
+        Self { unconfirmed_version: is_cut_off.then_some(identity.version), identity, is_cut_off, failure_delay: None }
     }
 
     pub(crate) fn is_cut_off(&self) -> bool {
         self.is_cut_off
     }
 
-    pub(crate) fn set_cut_off(&mut self, is_cut_off: bool) {
-        self.is_cut_off = is_cut_off;
+    /// Checks whether `acl-strict` stops the node. Returns false if the connection has to close, because the client may
+    /// have got in without a password, or by its certificate, under users that had been replaced.
+    pub(crate) fn renew_contact(&mut self, node: &Service, is_strict: bool) -> bool {
+        self.is_cut_off = is_strict && control::may_have_outdated_users(&node.control);
+        self.unconfirmed_version
+            .take_if(|_| !self.is_cut_off)
+            .is_none_or(|version| version == node.config.users_version())
     }
 
     /// Computes the delay for a failed login, so that guessing passwords is slow.

@@ -1,6 +1,6 @@
 //! Decides whether a command may run now, has to wait, or is rejected; and replies to a rejected command.
 
-use commands::{CommandError, Flags, Handler, Spec};
+use commands::{CommandError, Flags, Handler, SessionCommand, Spec};
 use resp::Arguments;
 use shard::exec_abort;
 
@@ -188,14 +188,13 @@ impl Session {
 }
 
 fn check_authenticated(login: &Login, spec: &Spec) -> Result<(), Rejection> {
-    if spec.flags.contains(Flags::NO_AUTH) {
-        Ok(())
-    } else if !login.is_authenticated() {
-        Err(Rejection::NotAuthenticated)
-    } else if login.is_cut_off() {
+    if login.is_cut_off() && !matches!(spec.handler, Handler::Session(SessionCommand::Quit)) {
+        // A login with a revoked password would outlast the cut.
         Err(Rejection::CutOff)
-    } else {
+    } else if login.is_authenticated() || spec.flags.contains(Flags::NO_AUTH) {
         Ok(())
+    } else {
+        Err(Rejection::NotAuthenticated)
     }
 }
 
