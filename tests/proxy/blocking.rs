@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use super::{KEYS, check, cluster_with_sidecar, counter, proxied, receive, send};
+use super::{KEYS, check, cluster_with_sidecar, counter, proxied, receive, roles, send, trio};
 use crate::harness::{Client, Server, wait_for, wire};
 
 /// Sends a blocking command, and waits until `master` has blocked it. No other client may be blocked there.
@@ -42,18 +42,39 @@ fn no_element_is_popped_for_a_client_that_has_left() {
 }
 
 #[test]
+fn no_element_is_popped_for_a_client_that_leaves_during_a_failover() {
+    const WORKER_COUNT: u64 = 40;
+    let trio = trio();
+    for round in 0..3 {
+        let [master, first, second] = roles(&trio).map(|at| &trio.nodes[at]);
+        let queue = |number| format!("queue:{round}:{number}");
+        let mut workers: Vec<Client> = (0..=WORKER_COUNT).map(|_| proxied(first)).collect();
+        (0..).zip(&mut workers).for_each(|(number, worker)| send(worker, &[format!("BLPOP {} 0", queue(number))]));
+        wait_for("blocked clients", || (counter(master, "total_blocking_keys") > WORKER_COUNT).then_some(()));
+        let (producer, mut staying) = (&mut proxied(second), workers.pop().expect("a worker"));
+        check(&mut master.client(), &["FAILOVER => OK"]);
+        for (number, worker) in (0..).zip(workers) {
+            drop(worker);
+            check(producer, &[format!("RPUSH {} job => 1", queue(number))]);
+        }
+        wait_for("a new master", || (master.info("role") == "slave").then_some(()));
+        check(producer, &[format!("RPUSH {} job => 1", queue(WORKER_COUNT))]);
+        assert_eq!(receive(&mut staying), format!("[{} job]", queue(WORKER_COUNT)));
+        (0..WORKER_COUNT).for_each(|number| check(producer, &[format!("LLEN {} => 1", queue(number))]));
+    }
+}
+
+#[test]
 fn a_client_that_closes_its_side_loses_only_a_command_that_blocks() {
     let (nodes, sidecar) = cluster_with_sidecar(&[]);
     let observer = &mut proxied(&nodes.list[0]);
     let ready = ["RPUSH {b} 1 2", "XADD {b}stream 1-0 f v"];
     for connect in [&|| proxied(&nodes.list[0]), &|| sidecar.client()] as [&dyn Fn() -> Client; 2] {
         for (line, expected) in [
-            ("BLPOP {b} 0", Some("[{b} 1]")),
-            ("BLPOP {a} {b} 0", Some("[{b} 1]")),
             ("XREAD BLOCK 0 STREAMS {b}stream 0", Some("[[{b}stream [[1-0 [f v]]]]]")),
             ("WAIT 0 0", Some("0")),
-            ("BLPOP {a} 0", None),
-            ("BLPOP {a} {c} 0", None),
+            ("XREAD BLOCK 0 STREAMS {a} {b}stream 0 0", Some("[[{b}stream [[1-0 [f v]]]]]")),
+            ("XREAD BLOCK 0 STREAMS {a} {c} 0 0", None),
             ("WAIT 5 0", None),
         ] {
             check(observer, &["FLUSHALL => OK"]);
@@ -65,6 +86,24 @@ fn a_client_that_closes_its_side_loses_only_a_command_that_blocks() {
             }
             assert_eq!(client.until_closed().expect("a close"), b"", "{line}");
             check(observer, &[format!("EXISTS later => {}", u8::from(expected.is_some()))]);
+        }
+    }
+}
+
+#[test]
+fn a_pop_behind_a_waiting_command_is_refused_once_its_client_has_closed_its_side() {
+    let (nodes, sidecar) = cluster_with_sidecar(&[]);
+    let (producer, paused) = (&mut nodes.client(0), &mut nodes.client(2));
+    for connect in [&|| proxied(&nodes.list[0]), &|| sidecar.client()] as [&dyn Fn() -> Client; 2] {
+        for pop in ["BLPOP {b} 0", "BLPOP {c} {b} 0"] {
+            check(paused, &["CLIENT PAUSE 60000 WRITE => OK"]);
+            let worker = &mut connect();
+            send(worker, &["SET {a} 1", pop]);
+            worker.close_output();
+            check(producer, &["RPUSH {b} job => 1"]);
+            check(paused, &["CLIENT UNPAUSE => OK"]);
+            assert_eq!([receive(worker), receive(worker)], ["OK", "-UNBLOCKED the client has closed its connection"]);
+            check(producer, &["LPOP {b} => job"]);
         }
     }
 }

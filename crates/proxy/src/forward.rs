@@ -75,8 +75,8 @@ pub struct Forwarder {
     pub client_context: ClientContext,
     /// Set for a blocking command. Receives the reason if CLIENT UNBLOCK ends the wait.
     pub ending: Option<UnblockReceiver>,
-    /// The commands have been sent before, or have waited for a leader.
-    pub is_retry: bool,
+    /// The blocking command takes elements, so it must not run for a client that has left.
+    pub pops: bool,
     /// The value of `proxy-timeout`.
     pub timeout: Duration,
     /// The value of `proxy-pipeline-order`.
@@ -112,6 +112,8 @@ struct Round {
     has_progressed: bool,
     /// A command has not run, and sending it again at once would not help.
     must_wait: bool,
+    /// A leader has got a request, or may have.
+    has_sent: bool,
     /// A script needs several shards. The later commands of its request have not run only for that reason.
     has_found_transaction: bool,
     /// The error for such a command, if the backend has named a cause other than the lack of a leader.
@@ -172,22 +174,31 @@ impl Forwarder {
                 break;
             }
             if round.must_wait && !round.has_found_transaction || !round.has_progressed {
-                self.is_retry |= round.must_wait;
                 patience.pause(self.node.control.watch_leaders()).await;
             }
-            if let Some(shard_map) = self.node.control.shard_map() {
-                let (passed, protocol) = (begun.elapsed(), self.client_context.protocol);
-                self.forward_queue
-                    .items
-                    .iter_mut()
-                    .for_each(|item| item.plan_again(&shard_map, passed, protocol, self.splits));
-            }
+            self.plan_again(&round, begun.elapsed());
         }
         held_before.into_iter().for_each(|bytes| self.client.record_held_bytes(bytes));
         if self.has_dropped_reply && self.client.is_evicted() {
             return;
         }
         self.write_replies(began_ns, seed, reply);
+    }
+
+    /// Makes new plans for the commands that have not run in a round that has taken this long.
+    fn plan_again(&mut self, round: &Round, passed: Duration) {
+        let Some(shard_map) = self.node.control.shard_map() else { return };
+        for item in &mut self.forward_queue.items {
+            item.plan_again(&shard_map, passed, self.client_context.protocol, self.splits);
+            // The client of a pop that has waited may leave while the pop is on its way again, and a later push may
+            // overtake it. A transaction sees the element first, and then checks the client.
+            if self.pops
+                && (round.has_sent || round.must_wait)
+                && let [only] = &mut item.plan.parts[..]
+            {
+                only.to = Destination::Coordinator;
+            }
+        }
     }
 
     /// Merges the shards' replies to each command, and counts the errors among them.
@@ -260,6 +271,7 @@ impl Forwarder {
         }
         while !running.is_empty() {
             let (parts, outcome) = tasks::next(&mut running).await;
+            round.has_sent |= outcome.end != End::Resend;
             self.store_outcome(&parts, &outcome, &mut round);
         }
         self.has_dropped_reply |= allowance.is_used_up();
@@ -363,7 +375,7 @@ impl Forwarder {
             has_unstored_effect,
             patience,
             ending,
-            is_retry: self.is_retry,
+            pops: self.pops,
             allowance,
         })
     }
@@ -441,7 +453,6 @@ impl Forwarder {
         if round.has_found_transaction {
             self.forward_queue.coordinate_scripts(&self.links.spanning_scripts);
         }
-        self.is_retry |= outcome.end != End::Resend;
         if !matches!(outcome.end, End::Done | End::Resend) {
             self.links.end(parts.shard);
         }

@@ -113,8 +113,8 @@ pub(crate) struct ShardCall<'a> {
     pub(crate) patience: &'a Patience,
     /// Set for a blocking command.
     pub(crate) ending: Option<UnblockReceiver>,
-    /// The command has been sent before, or has waited for a leader.
-    pub(crate) is_retry: bool,
+    /// The blocking command takes elements.
+    pub(crate) pops: bool,
     pub(crate) allowance: Option<&'a ReplyAllowance>,
 }
 
@@ -182,7 +182,7 @@ impl ShardCall<'_> {
         // Without an id, the old leader's answer is the only way to learn the outcome of a write.
         let may_leave = !self.has_unstored_effect && (id.is_some() || !self.writes);
         let mut extra = ALLOWANCE_PER_MIB * u32::try_from(self.run.commands.len() >> 20).unwrap_or(u32::MAX);
-        if self.is_retry {
+        if self.pops {
             self.stop_if_hung_up().await;
         }
         let mut answering = send(self.run.encode(), self.usual_wait() + NETWORK_ALLOWANCE + extra);

@@ -285,7 +285,7 @@ impl Session {
             forward_queue,
             client_context,
             ending: None,
-            is_retry: false,
+            pops: false,
             timeout: Duration::from_millis(settings.proxy_timeout_ms),
             order: settings.proxy_pipeline_order,
             has_waited: self.proxy.has_waited,

@@ -69,7 +69,7 @@ impl Forwarder {
             StepSender { node, links: &mut self.links, client_context, address, timeout: self.timeout, replies: None };
         let mut coordinator = Coordinator::new(sender, self.client.id(), self.caller.clone());
         (coordinator.tracks_reads, coordinator.has_waited) = (self.forward_queue.tracks_reads, self.has_waited);
-        coordinator.has_blocked = self.ending.is_some() && self.is_retry;
+        coordinator.pops = self.pops;
         let result = match (&mut work, &self.ending) {
             (Work::Command(raw), Some(ending)) => blocking::run(&mut coordinator, raw.clone(), ending.clone()).await,
             (work, _) => coordinator.run(work).await,

@@ -45,7 +45,6 @@ pub(crate) async fn run(
         let Some(wait) = commands::wait_of(spec, arguments).filter(|_| commands::is_null(&reply)) else {
             return Ok(reply);
         };
-        coordinator.has_blocked = true;
         let StepSender { client_context, address, timeout, .. } = coordinator.sender;
         let links = waiting.insert(coordinator.sender.links.sibling());
         let mut sender = StepSender { node, links, client_context, address, timeout, replies: None };

@@ -36,8 +36,8 @@ pub(crate) struct Coordinator<'a> {
     pub(crate) tracks_reads: bool,
     /// The client does not wait for a shard without a leader.
     pub(crate) has_waited: bool,
-    /// The work is a blocking command that has waited, so it must not take an element for a client that has left.
-    pub(crate) has_blocked: bool,
+    /// The work is a blocking command that must not take an element for a client that has left.
+    pub(crate) pops: bool,
     scripts: Scripts,
     /// What the last successful attempt has run.
     pub(crate) executed: Executed,
@@ -57,7 +57,7 @@ impl<'a> Coordinator<'a> {
             client,
             tracks_reads: false,
             has_waited: false,
-            has_blocked: false,
+            pops: false,
             scripts: Scripts::new(client, caller),
             executed: Executed::default(),
             written: None,
@@ -144,7 +144,7 @@ impl<'a> Coordinator<'a> {
                 watch.key_names().try_for_each(|key| executor.attempt.record_key(key))?;
             }
             let (reply, fixed) = executor.run(work, &template, reserves).await?;
-            if self.has_blocked && executor.attempt.sender.node.clients.kill_if_hung_up(self.client) {
+            if self.pops && executor.attempt.sender.node.clients.kill_if_hung_up(self.client) {
                 return Err(Stop::refused(HUNG_UP));
             }
             (self.spans_shards, committing) = (executor.attempt.spans_shards(), Some(Instant::now()));

@@ -134,7 +134,7 @@ impl<'a> StepSender<'a> {
             has_unstored_effect,
             patience,
             ending,
-            is_retry: true,
+            pops: false,
             allowance,
         })
     }
