@@ -93,6 +93,14 @@ pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
         if !is_needed && node.answers && !own.is_empty() && !can_elect(cluster, &others, voters().count()) {
             return Some(format!("the other voters of {} do not reach each other", group.name()));
         }
+        let is_successor = |other: &&Replica| other.is_up_to_date() && !other.differs && !other.is_unpromotable;
+        let leads = own.iter().any(|copy| copy.address == group.leader && !copy.needed_nodes.contains(&node.id));
+        if !is_needed && leads && !others.iter().any(is_successor) {
+            return Some(format!(
+                "{} would take no writes, because no replica that may be promoted is up to date",
+                group.name()
+            ));
+        }
         (is_needed && !cluster.has_lost_majority(group)).then(|| match &missing[..] {
             [] => format!("{} has too few other voters", group.name()),
             _ => format!("{} would lose its majority, because it lacks {}", group.name(), missing.join(" and ")),

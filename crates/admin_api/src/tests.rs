@@ -37,6 +37,21 @@ fn one_loss_is_a_warning_and_two_are_an_outage() {
 }
 
 #[test]
+fn a_master_may_stop_only_if_a_promotable_replica_is_up_to_date() {
+    let mut cluster = cluster(0);
+    let voter =
+        |at: usize| Replica { node: at.to_string(), is_unpromotable: true, ..cluster.shards[0].replicas[2].clone() };
+    let more = [voter(2), voter(3), voter(4)];
+    cluster.shards[0].replicas.splice(2.., more);
+    assert_eq!(needed_for_majority(&cluster, &cluster.nodes[0]), [""; 0]);
+    for change in [|only: &mut Replica| only.is_in_touch = false, |only: &mut Replica| only.differs = true] {
+        let mut cluster = cluster.clone();
+        change(&mut cluster.shards[0].replicas[1]);
+        assert!(needed_for_majority(&cluster, &cluster.nodes[0])[0].contains("no replica that may be promoted"));
+    }
+}
+
+#[test]
 fn a_shard_that_only_a_sentinel_leads_is_an_outage() {
     let mut cluster = cluster(1);
     cluster.nodes[1].role = "voter".to_owned();

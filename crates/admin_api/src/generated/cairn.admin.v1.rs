@@ -286,6 +286,9 @@ pub struct Replica {
     /// The replica's own log does not make it a voter, or shows an unfinished change of voters.
     #[prost(bool, tag = "25")]
     pub lacks_vote: bool,
+    /// The replica would take no writes after a failover: its node has priority 0, or only votes.
+    #[prost(bool, tag = "26")]
+    pub is_unpromotable: bool,
 }
 /// A problem that needs attention.
 #[derive(serde::Serialize, serde::Deserialize)]

@@ -129,6 +129,9 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy, mu
         is_impaired: group.as_ref().is_some_and(|group| health::is_impaired(group, open)),
         lacks_vote: group.as_ref().is_some_and(lacks_vote),
         silent_nodes: open.map(|replica| silent_nodes(replica)).unwrap_or_default(),
+        is_unpromotable: open
+            .and_then(|replica| replica.group())
+            .is_some_and(|group| group.me().is_vote_only || !node.control.may_serve(group.id(), group.me())),
         needed_nodes: open
             .and_then(|replica| health::needed_nodes(node, replica))
             .iter()
