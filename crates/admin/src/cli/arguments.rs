@@ -30,10 +30,12 @@ pub(super) struct Arguments {
 impl Arguments {
     /// A flag that was given and has no effect on the task.
     pub(super) fn unused_flag(&self) -> Option<&'static str> {
-        use Change::{Backup, Drain, Grow, Import, Log, Move, Rebalance, Recover, Remove, Replace};
+        use Change::{Backup, Drain, Grow, Import, Log, Move, Rebalance, Recover, Remove, Replace, Resync};
         let change = if let Task::Change(change) = &self.task { Some(change) } else { None };
-        let takes_risks = matches!(change, Some(Drain { .. } | Remove { .. } | Recover(_) | Log(LogCommand::Skip(_))))
-            || matches!(change, Some(Import(import)) if import.mirror);
+        let takes_risks = matches!(
+            change,
+            Some(Drain { .. } | Remove { .. } | Resync { .. } | Recover(_) | Log(LogCommand::Skip(_)))
+        ) || matches!(change, Some(Import(import)) if import.mirror);
         let is_operation = match change {
             Some(Drain { .. } | Remove { .. } | Replace { .. } | Move { .. } | Rebalance | Grow(_)) => true,
             Some(Backup(backup)) => backup.directory.is_none(),
@@ -296,7 +298,10 @@ mod tests {
     #[test]
     fn flags_without_an_effect_are_found() {
         let idle = |line: &str| super::Arguments::parse_from(format!("cairn-admin {line}").split(' ')).unused_flag();
-        assert_eq!([idle("drain a --force --no-wait"), idle("backup --no-wait"), idle("status")], [None; 3]);
+        assert_eq!(
+            [idle("drain a --force --no-wait"), idle("backup --no-wait"), idle("resync a --force"), idle("status")],
+            [None; 4]
+        );
         assert_eq!([idle("upgrade --force"), idle("backup here --no-wait")], [Some("--force"), Some("--no-wait")]);
     }
 
