@@ -1,6 +1,7 @@
 //! The data types and commands that modules add.
 
 mod arrays_and_vectors;
+mod defaults;
 mod every_type;
 mod inexact;
 mod json;

@@ -11,6 +11,7 @@ pub(crate) mod hold_formats;
 pub(crate) mod ignored;
 pub(crate) mod listeners;
 pub(crate) mod location;
+pub(crate) mod module_defaults;
 pub(crate) mod notifications;
 pub(crate) mod observability;
 pub(crate) mod percentiles;

@@ -85,7 +85,10 @@ impl Config {
             self.edited_ms().unwrap_or(now_ms),
         );
         // Leaving out `appendfsync` changes nothing.
-        let is_meant = |pair: &Pair| pair.0 != "appendfsync" || self.sets_durability();
+        let defaults = ShardSettings::default().to_pairs();
+        let is_meant = |pair: &Pair| {
+            (pair.0 != "appendfsync" || self.sets_durability()) && (is_known(pair.0) || !defaults.contains(pair))
+        };
         *self.shared.shard_edits.lock() = self
             .configured_for_shard()
             .to_pairs()

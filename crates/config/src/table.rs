@@ -15,8 +15,8 @@ use super::{users, words};
 use crate::command_line::backups;
 use crate::directives::hold_formats::HoldFormats;
 use crate::directives::{
-    allowed, audit, ciphers, data_files, encodings, eviction, feed, location, notifications, observability, ports,
-    replication, search, sentinel, tls,
+    allowed, audit, ciphers, data_files, encodings, eviction, feed, location, module_defaults, notifications,
+    observability, ports, replication, search, sentinel, tls,
 };
 
 /// The largest C int, which is the maximum of many directives of Redis.
@@ -743,6 +743,21 @@ pub const PARAMS: &[Param] = &[
     encodings::ZSET_MAX_LISTPACK_ENTRIES,
     encodings::ZSET_MAX_LISTPACK_VALUE,
     encodings::HLL_SPARSE_MAX_BYTES,
+    search::MAXMEMORY_COUNTS_INDEXES,
+    module_defaults::BF_ERROR_RATE,
+    module_defaults::BF_INITIAL_SIZE,
+    module_defaults::BF_EXPANSION_FACTOR,
+    module_defaults::CF_BUCKET_SIZE,
+    module_defaults::CF_INITIAL_SIZE,
+    module_defaults::CF_MAX_ITERATIONS,
+    module_defaults::CF_EXPANSION_FACTOR,
+    module_defaults::CF_MAX_EXPANSIONS,
+    module_defaults::TS_DUPLICATE_POLICY,
+    module_defaults::TS_RETENTION_POLICY,
+    module_defaults::TS_ENCODING,
+    module_defaults::TS_CHUNK_SIZE_BYTES,
+    module_defaults::TS_IGNORE_MAX_TIME_DIFF,
+    module_defaults::TS_IGNORE_MAX_VAL_DIFF,
 ];
 
 pub(super) const fn text(

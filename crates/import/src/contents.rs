@@ -47,7 +47,7 @@ pub(crate) struct Contents<'a> {
 
 enum Part<'a> {
     Dump(&'a FileSet),
-    Replayed(Frozen),
+    Replayed(Box<Frozen>),
 }
 
 impl<'a> Contents<'a> {
@@ -135,7 +135,7 @@ impl<'a> Contents<'a> {
                 self.count(database_number(key.database), key.key);
             }
         }
-        Ok(Part::Replayed(frozen))
+        Ok(Part::Replayed(Box::new(frozen)))
     }
 
     fn count(&mut self, database: u8, key: &[u8]) {

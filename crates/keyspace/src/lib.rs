@@ -61,6 +61,7 @@ mod labels;
 mod layout;
 mod links;
 pub mod listpack;
+mod module_defaults;
 mod murmur;
 #[cfg(test)]
 mod properties;
@@ -87,6 +88,7 @@ pub use keyspace::{Keyspace, ModuleEdit};
 pub use labels::Labels;
 pub use layout::database::Database;
 pub use layout::fetch::{FETCHED_MAX, Spot};
+pub use module_defaults::{BloomDefaults, CuckooDefaults, Decimal, ModuleDefaults, SeriesDefaults};
 pub use murmur::murmur64;
 pub use random::Random;
 pub use removal::access::Accesses;

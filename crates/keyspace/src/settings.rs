@@ -33,6 +33,8 @@ pub struct Settings {
     pub list_packed_size: i64,
     /// `hll-sparse-max-bytes`: a longer HyperLogLog converts to the dense encoding.
     pub hyperloglog_sparse_bytes_max: usize,
+    /// The directives `bf-*`, `cf-*` and `ts-*`.
+    pub modules: crate::ModuleDefaults,
 }
 
 impl Settings {
@@ -49,6 +51,7 @@ impl Settings {
             stream_chunk_bytes_max: 4096,
             stream_chunk_entries_max: 100,
             hyperloglog_sparse_bytes_max: 3000,
+            modules: crate::ModuleDefaults::OF_REDIS,
         }
     }
 }

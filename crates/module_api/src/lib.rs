@@ -57,9 +57,9 @@ pub struct RedisGaps {
     /// Finds the writes of Cairn that may give another value when Redis repeats them. The bytes of the change feed
     /// depend on it.
     pub differs_on_redis: Difference,
-    /// Redis's directives for the options of new keys, each with the value that Cairn assumes. A directive `bf-*`
-    /// concerns the commands `BF.*`.
-    pub defaults: &'static [(&'static str, &'static str)],
+    /// Redis's directives for the options of new keys. A directive `bf-*` concerns the commands `BF.*`. One that Cairn
+    /// lacks counts as empty.
+    pub defaults: &'static [&'static str],
 }
 
 /// Takes the name and the arguments of a write, and returns why its key may differ.

@@ -110,6 +110,8 @@ pub const FEED_FORK_FORMAT: u8 = 7;
 pub const CHECK_FORMAT: u8 = 7;
 /// The first format whose `maxmemory-policy` may be `volatile-lrm` or `allkeys-lrm`.
 pub const LRM_FORMAT: u8 = 7;
+/// The first format with the settings `maxmemory-counts-indexes`, `bf-*`, `cf-*` and `ts-*`.
+pub const NEW_SETTINGS_FORMAT: u8 = 7;
 /// The first entry format whose commands run with [`Semantics::V3`], and whose change feed corrects the values that
 /// Redis computes differently.
 pub const CORRECTIONS_FORMAT: u8 = 7;

@@ -74,8 +74,9 @@ pub use crash_marker::CrashMarker;
 pub use entry::item_id::ItemId;
 pub use entry::{
     CHECK_FORMAT, CORRECTIONS_FORMAT, EFFECTS_FORMAT, FEED_FORK_FORMAT, FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT,
-    LRM_FORMAT, NEWEST_ENTRY_FORMAT, Precondition, REQUESTS_FORMAT, SCRIPTS_FORMAT, SEMANTICS_FORMAT,
-    SLOT_MIGRATION_FORMAT, Shortage, TRANSACTIONS_FORMAT, USERS_FORMAT, entry_time_ms, fork_entry, is_fork_entry,
+    LRM_FORMAT, NEW_SETTINGS_FORMAT, NEWEST_ENTRY_FORMAT, Precondition, REQUESTS_FORMAT, SCRIPTS_FORMAT,
+    SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, Shortage, TRANSACTIONS_FORMAT, USERS_FORMAT, entry_time_ms, fork_entry,
+    is_fork_entry,
 };
 pub use exactly_once::marker::Marker;
 pub use exactly_once::table::RequestState;

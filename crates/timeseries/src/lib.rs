@@ -38,13 +38,13 @@ pub static MODULE: Module = Module {
     redis_gaps: RedisGaps {
         omitted_links: Some(OmittedLinks { command: "TS.INFO", restore: relink::with_rules }),
         defaults: &[
-            ("ts-compaction-policy", ""),
-            ("ts-duplicate-policy", "block"),
-            ("ts-retention-policy", "0"),
-            ("ts-encoding", "compressed"),
-            ("ts-chunk-size-bytes", "4096"),
-            ("ts-ignore-max-time-diff", "0"),
-            ("ts-ignore-max-val-diff", "0"),
+            "ts-compaction-policy",
+            "ts-duplicate-policy",
+            "ts-retention-policy",
+            "ts-encoding",
+            "ts-chunk-size-bytes",
+            "ts-ignore-max-time-diff",
+            "ts-ignore-max-val-diff",
         ],
         ..RedisGaps::NONE
     },

@@ -41,7 +41,7 @@ impl DuplicatePolicy {
     pub(crate) const ALL: [Self; 6] = [Self::Block, Self::Last, Self::First, Self::Min, Self::Max, Self::Sum];
 
     pub(crate) fn name(self) -> &'static str {
-        ["block", "last", "first", "min", "max", "sum"][self as usize - 1]
+        keyspace::SeriesDefaults::DUPLICATE_POLICIES[self as usize - 1]
     }
 
     /// The value that stays; `None` if the new one is refused.

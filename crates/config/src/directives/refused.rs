@@ -8,6 +8,11 @@ const REASONS: &[(&str, &str)] = &[
     ("sentinel", "this server is no Sentinel: start it with --sentinel, or leave the line out"),
     ("backupdirname", "cairn-admin backup takes backups: leave the line out"),
     ("backup-sealed-ttl", "cairn-admin backup takes backups: leave the line out"),
+    (
+        "search-default-dialect",
+        "the dialect belongs to the cluster: leave the line out, and use FT.CONFIG SET DEFAULT_DIALECT",
+    ),
+    ("ts-compaction-policy", "it would create keys in other slots: leave the line out, and use TS.CREATERULE"),
     ("preload-file", "files are not loaded at start: leave the line out"),
 ];
 

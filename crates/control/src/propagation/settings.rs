@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft::{Clock, GroupId};
-use shard::{EvictionPolicy, LRM_FORMAT, Replica, ShardSettings};
+use shard::{EvictionPolicy, LRM_FORMAT, NEW_SETTINGS_FORMAT, Replica, ShardSettings};
 
 use crate::control_plane::ControlPlane;
 use crate::not_done::NotDone;
@@ -21,8 +21,10 @@ const POLL_EVERY: Duration = Duration::from_millis(2);
 const UNCERTAIN: NotDone = NotDone::Uncertain("the settings were proposed, and may or may not have been applied");
 
 /// Whether every member of the replica's group can read this setting.
-fn is_readable(replica: &Replica, (_, value): &Pair) -> bool {
-    !value.parse().is_ok_and(EvictionPolicy::is_lrm) || replica.shard.formats.allows(LRM_FORMAT)
+fn is_readable(replica: &Replica, (name, value): &Pair) -> bool {
+    let formats = &replica.shard.formats;
+    (ShardSettings::is_known_to_0_3(name) || formats.allows(NEW_SETTINGS_FORMAT))
+        && (!value.parse().is_ok_and(EvictionPolicy::is_lrm) || formats.allows(LRM_FORMAT))
 }
 
 /// Checks that a shard's log may contain these settings.

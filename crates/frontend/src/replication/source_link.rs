@@ -83,9 +83,11 @@ impl SourceLink {
     }
 
     /// The directives with which the source gives new keys other options than Cairn does. Empty if it refuses CONFIG.
-    pub(crate) async fn other_defaults(&mut self) -> io::Result<Vec<&'static str>> {
+    pub(crate) async fn other_defaults(&mut self, config: &config::Config) -> io::Result<Vec<&'static str>> {
         let mut others = Vec::new();
-        for (name, ours) in commands::MODULES.iter().flat_map(|module| module.redis_gaps.defaults) {
+        for name in commands::MODULES.iter().flat_map(|module| module.redis_gaps.defaults) {
+            let ours = config.get(&[name.as_bytes()]).pop().map(|(_, value)| value).unwrap_or_default();
+            let ours = &*String::from_utf8_lossy(&ours);
             let reply = match self.call(&[b"CONFIG", b"GET", name.as_bytes()]).await {
                 Err(Error::Refused(refusal)) => {
                     tracing::info!("the master's defaults for filters and time series are unknown: {refusal}");

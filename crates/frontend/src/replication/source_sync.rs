@@ -88,7 +88,8 @@ impl Service {
         let failure_count =
             if has_partial_writes { partial_writes::failure_count(&mut link).await.unwrap_or(0) } else { 0 };
         // The directives came with Redis 8.
-        let other_defaults = if major_version >= Some(8) { link.other_defaults().await? } else { Vec::new() };
+        let other_defaults =
+            if major_version >= Some(8) { link.other_defaults(&self.config).await? } else { Vec::new() };
         let mut link = link.introduce(&self.config.current()).await?;
         let known = self.position_in(&source.address).await;
         let (position, new_id) = match link.synchronize(known.as_ref().map(|(id, offset, _)| (&**id, *offset))).await? {

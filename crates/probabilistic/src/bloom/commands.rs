@@ -1,6 +1,6 @@
 //! The `BF.*` commands.
 
-use keyspace::{Context, Keyspace, ModuleData};
+use keyspace::{BloomDefaults, Context, Keyspace, ModuleData, ModuleDefaults};
 use module_api::Handler::{Grow, Read};
 use module_api::{Args, Command, Error, GrowthRule, Outcome, TABLE_COPIES, limit_work, write_fields};
 use resp::{Protocol, Reply};
@@ -47,7 +47,13 @@ struct Options {
 }
 
 impl Options {
-    const DEFAULT: Self = Self { capacity: 100, error_rate: 0.01, expansion: 2, scales: true };
+    fn of(BloomDefaults { error_rate, capacity, expansion }: BloomDefaults) -> Self {
+        Self { capacity: capacity.into(), error_rate: error_rate.get(), expansion: expansion.into(), scales: true }
+    }
+
+    fn default_in(keyspace: &Keyspace) -> Self {
+        Self::of(keyspace.settings().modules.bloom)
+    }
 
     /// The size of a new filter with this many items; `None` if its first layer is too large.
     fn table_bytes(self, item_count: usize) -> Option<usize> {
@@ -75,14 +81,22 @@ impl Options {
     }
 }
 
+/// A Redis that follows the change feed would create the filter with its own defaults.
+fn note_creation(keyspace: &Keyspace, context: &Context) {
+    if keyspace.settings().modules.bloom != ModuleDefaults::OF_REDIS.bloom {
+        context.differs_on_redis.set(Some("a directive bf-* is set"));
+    }
+}
+
 fn is_rate(rate: &f64) -> bool {
     *rate > 0.0 && *rate < 1.0
 }
 
-const RESERVE_GROWTH: GrowthRule =
-    GrowthRule::Creates(|arguments| reserve_options(&mut Args::new(arguments, 2)).ok()?.table_bytes(0));
+const RESERVE_GROWTH: GrowthRule = GrowthRule::Creates(|arguments| {
+    reserve_options(&mut Args::new(arguments, 2), Options::of(ModuleDefaults::OF_REDIS.bloom)).ok()?.table_bytes(0)
+});
 
-fn reserve_options(args: &mut Args<'_>) -> Outcome<Options> {
+fn reserve_options(args: &mut Args<'_>, defaults: Options) -> Outcome<Options> {
     let error_rate = Some(args.double_or("ERR bad error rate")?).filter(is_rate);
     let error_rate = error_rate.ok_or("ERR error rate must be in the range (0.000000, 1.000000)")?;
     let capacity = args.integer_or("ERR bad capacity")?;
@@ -104,7 +118,7 @@ fn reserve_options(args: &mut Args<'_>) -> Outcome<Options> {
     if !scales && expansion.is_some_and(|expansion| expansion != 0) {
         return Err("Nonscaling filters cannot expand".into());
     }
-    let expansion = expansion.unwrap_or(Options::DEFAULT.expansion);
+    let expansion = expansion.unwrap_or(defaults.expansion);
     if !(0..=EXPANSION_MAX).contains(&expansion) {
         return Err("ERR expansion must be in the range [0, 32768]".into());
     }
@@ -113,17 +127,18 @@ fn reserve_options(args: &mut Args<'_>) -> Outcome<Options> {
 
 fn reserve(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let key = args.bytes()?;
-    let options = reserve_options(args)?;
+    let options = reserve_options(args, Options::default_in(keyspace))?;
     if keyspace.read_module::<BloomFilter>(context, key)?.is_some() {
         return Err("ERR item exists".into());
     }
+    note_creation(keyspace, context);
     keyspace.put_module(context, key, options.create()?);
     reply.ok();
     Ok(())
 }
 
 const ADD_GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
-    added_bytes(keyspace, context, arguments.get(1)?, &mut Args::new(arguments, 2), Some(Options::DEFAULT))
+    added_bytes(keyspace, context, arguments.get(1)?, &mut Args::new(arguments, 2), Some(Options::default_in(keyspace)))
 });
 
 /// Each item is looked up in every layer. Only a filter with EXPANSION 1 gets more than the usual layers, until its error
@@ -165,7 +180,7 @@ fn added_bytes(
 
 fn add(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let key = args.bytes()?;
-    match add_items(keyspace, context, key, args, Some(Options::DEFAULT))?[0] {
+    match add_items(keyspace, context, key, args, Some(Options::default_in(keyspace)))?[0] {
         // Redis replicates the command although it fails.
         Err(_) if context.is_replayed => reply.boolean(false),
         added => reply.boolean(added.map_err(error_of)?),
@@ -175,19 +190,19 @@ fn add(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &
 
 fn add_many(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let key = args.bytes()?;
-    write_results(&add_items(keyspace, context, key, args, Some(Options::DEFAULT))?, reply);
+    write_results(&add_items(keyspace, context, key, args, Some(Options::default_in(keyspace)))?, reply);
     Ok(())
 }
 
 const INSERT_GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
     let mut args = Args::new(arguments, 2);
-    let options = insert_options(&mut args).ok()?;
+    let options = insert_options(keyspace, &mut args).ok()?;
     added_bytes(keyspace, context, arguments.get(1)?, &mut args, options)
 });
 
 /// Takes the arguments before the items. `None`: NOCREATE.
-fn insert_options(args: &mut Args<'_>) -> Outcome<Option<Options>> {
-    let mut options = Options::DEFAULT;
+fn insert_options(keyspace: &Keyspace, args: &mut Args<'_>) -> Outcome<Option<Options>> {
+    let mut options = Options::default_in(keyspace);
     let mut creates = true;
     while !args.keyword("ITEMS") {
         if args.keyword("CAPACITY") {
@@ -213,7 +228,7 @@ fn insert_options(args: &mut Args<'_>) -> Outcome<Option<Options>> {
 
 fn insert(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let key = args.bytes()?;
-    let options = insert_options(args)?;
+    let options = insert_options(keyspace, args)?;
     write_results(&add_items(keyspace, context, key, args, options)?, reply);
     Ok(())
 }
@@ -227,6 +242,9 @@ fn add_items(
     items: &mut Args<'_>,
     options: Option<Options>,
 ) -> Outcome<Vec<Result<bool, Refusal>>> {
+    if keyspace.peek_module::<BloomFilter>(context, key).is_none() {
+        note_creation(keyspace, context);
+    }
     let mut filter = match keyspace.edit_module::<BloomFilter>(context, key)? {
         // No item can fail, so the filter is changed in place, and only if an item is new.
         Some(mut filter) if filter.room() >= items.remaining() as u64 => {

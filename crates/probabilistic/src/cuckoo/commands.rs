@@ -1,6 +1,6 @@
 //! The `CF.*` commands.
 
-use keyspace::{Context, Keyspace, ModuleData};
+use keyspace::{Context, CuckooDefaults, Keyspace, ModuleData, ModuleDefaults};
 use module_api::Handler::{Grow, Read, Write};
 use module_api::{Args, Command, Error, GrowthRule, Outcome, TABLE_COPIES, limit_work, write_fields};
 use resp::{Protocol, Reply};
@@ -31,15 +31,39 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::new("CF.LOADCHUNK", 4, Grow(load_chunk),      "1.0.0", "key iterator:integer data", "Restores a chunk that CF.SCANDUMP has returned.").grows(LOAD_GROWTH),
 ];
 
-const DEFAULT_CAPACITY: i64 = 1024;
-const DEFAULT_OPTIONS: Options = Options { bucket_size: 2, max_iterations: 20, expansion: 1 };
 const CAPACITY_MAX: i64 = 1 << 30;
-/// A filter with this many tables takes no further command that adds items.
-const EXPANSIONS_MAX: usize = 32;
+/// Few filters have more tables than this.
+const USUAL_TABLES_MAX: usize = 64;
 
 const NOT_FOUND: &str = "ERR not found";
 const EXISTS: &str = "ERR item exists";
 const TOO_LARGE: &str = "ERR Insufficient memory: the filter would grow beyond 500 MiB or 1024 tables";
+
+fn defaults(keyspace: &Keyspace) -> CuckooDefaults {
+    keyspace.settings().modules.cuckoo
+}
+
+const fn options_of(CuckooDefaults { bucket_size, max_iterations, expansion, .. }: CuckooDefaults) -> Options {
+    Options { bucket_size, max_iterations, expansion }
+}
+
+/// Each of the two directives may have been set without regard to the other.
+fn default_capacity(keyspace: &Keyspace) -> i64 {
+    i64::from(defaults(keyspace).capacity).max(2 * i64::from(defaults(keyspace).bucket_size))
+}
+
+/// Whether a filter takes no further command that adds items. The source of a replayed command may allow more tables.
+fn has_most_tables(keyspace: &Keyspace, context: &Context, filter: &CuckooFilter) -> bool {
+    filter.tables.len() >= defaults(keyspace).tables_max as usize && !context.is_replayed
+}
+
+/// Stores a new filter. A Redis that follows the change feed would create it with its own defaults.
+fn put_new(keyspace: &mut Keyspace, context: &Context, key: &[u8], filter: CuckooFilter) {
+    if defaults(keyspace) != ModuleDefaults::OF_REDIS.cuckoo {
+        context.differs_on_redis.set(Some("a directive cf-* is set"));
+    }
+    keyspace.put_module(context, key, filter);
+}
 
 fn create(capacity: i64, options: Options) -> Outcome<CuckooFilter> {
     CuckooFilter::new(capacity as u64, options)
@@ -47,14 +71,14 @@ fn create(capacity: i64, options: Options) -> Outcome<CuckooFilter> {
 }
 
 const RESERVE_GROWTH: GrowthRule = GrowthRule::Creates(|arguments| {
-    let (capacity, options) = reserve_options(&mut Args::new(arguments, 2)).ok()?;
+    let (capacity, options) = reserve_options(&mut Args::new(arguments, 2), ModuleDefaults::OF_REDIS.cuckoo).ok()?;
     options.table_bytes(capacity as u64)
 });
 
 /// Takes the capacity and the options.
-fn reserve_options(args: &mut Args<'_>) -> Outcome<(i64, Options)> {
+fn reserve_options(args: &mut Args<'_>, defaults: CuckooDefaults) -> Outcome<(i64, Options)> {
     let capacity = args.integer_or("Bad capacity")?;
-    let mut options = DEFAULT_OPTIONS;
+    let mut options = options_of(defaults);
     while !args.is_empty() {
         if let Some(count) = option(args, "MAXITERATIONS", 1, u16::MAX)? {
             options.max_iterations = count;
@@ -75,11 +99,11 @@ fn reserve(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, repl
         return Err(args.wrong_arity());
     }
     let key = args.bytes()?;
-    let (capacity, options) = reserve_options(args)?;
+    let (capacity, options) = reserve_options(args, defaults(keyspace))?;
     if keyspace.read_module::<CuckooFilter>(context, key)?.is_some() {
         return Err(EXISTS.into());
     }
-    keyspace.put_module(context, key, create(capacity, options)?);
+    put_new(keyspace, context, key, create(capacity, options)?);
     reply.ok();
     Ok(())
 }
@@ -95,7 +119,7 @@ fn option(args: &mut Args<'_>, name: &str, min: u16, max: u16) -> Outcome<Option
 }
 
 const ADD_GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
-    added_bytes(keyspace, context, arguments.get(1)?, &mut Args::new(arguments, 2), Some(DEFAULT_CAPACITY))
+    added_bytes(keyspace, context, arguments.get(1)?, &mut Args::new(arguments, 2), Some(default_capacity(keyspace)))
 });
 
 /// The memory for the tables that [`add_items`] will create. Only a trial tells whether an item finds a slot. It is
@@ -108,17 +132,17 @@ fn added_bytes(
     capacity: Option<i64>,
 ) -> Option<usize> {
     let present = keyspace.read_module::<CuckooFilter>(context, key).ok()?;
-    if present.is_some_and(|filter| filter.tables.len() >= EXPANSIONS_MAX) && !context.is_replayed {
+    if present.is_some_and(|filter| has_most_tables(keyspace, context, filter)) {
         return None;
     }
-    let mut grown = present.cloned().or_else(|| create(capacity?, DEFAULT_OPTIONS).ok())?;
+    let mut grown = present.cloned().or_else(|| create(capacity?, options_of(defaults(keyspace))).ok())?;
     // An item without a slot uses all iterations and undoes them, and the leader repeats this trial.
     let steps_per_failure = 8 * u64::from(grown.options.max_iterations);
     let (count, tables_before) = (items.remaining() as u64, grown.tables.len());
     for (left_count, item) in (1..=count).rev().zip(items.rest()) {
         if grown.insert(item).is_err() {
             limit_work(context, left_count * steps_per_failure)?;
-        } else if grown.tables.len() > 2 * EXPANSIONS_MAX {
+        } else if grown.tables.len() > USUAL_TABLES_MAX {
             // Only a filter with EXPANSION 1 gets this many tables, and it adds them at a steady rate. Each new table
             // costs one failed insertion, and one lookup for every later item.
             let added = (grown.tables.len() - tables_before) as u64 * count / (count - left_count + 1);
@@ -130,25 +154,25 @@ fn added_bytes(
 
 fn add<const NX: bool>(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let key = args.bytes()?;
-    let added = add_items(keyspace, context, key, args, Some(DEFAULT_CAPACITY), NX)?[0];
+    let added = add_items(keyspace, context, key, args, Some(default_capacity(keyspace)), NX)?[0];
     reply.boolean(added.map_err(|why| if why == Refusal::Full { "Filter is full" } else { TOO_LARGE })?);
     Ok(())
 }
 
 const INSERT_GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
     let mut args = Args::new(arguments, 2);
-    let capacity = insert_capacity(&mut args).ok()?;
+    let capacity = insert_capacity(keyspace, &mut args).ok()?;
     added_bytes(keyspace, context, arguments.get(1)?, &mut args, capacity)
 });
 
 /// Takes the arguments before the items, and returns the capacity of a new filter. `None`: NOCREATE.
-fn insert_capacity(args: &mut Args<'_>) -> Outcome<Option<i64>> {
-    let mut capacity = DEFAULT_CAPACITY;
+fn insert_capacity(keyspace: &Keyspace, args: &mut Args<'_>) -> Outcome<Option<i64>> {
+    let mut capacity = default_capacity(keyspace);
     let mut creates = true;
     while !args.keyword("ITEMS") {
         if args.keyword("CAPACITY") {
             capacity = args.integer_or("Bad capacity")?;
-            if !(4..=CAPACITY_MAX).contains(&capacity) {
+            if !(2 * i64::from(defaults(keyspace).bucket_size)..=CAPACITY_MAX).contains(&capacity) {
                 return Err("Capacity must be in the range [cf-bucket-size * 2, 1073741824]".into());
             }
         } else if args.keyword("NOCREATE") {
@@ -171,7 +195,7 @@ fn insert<const NX: bool>(
     reply: &mut Reply,
 ) -> Outcome {
     let key = args.bytes()?;
-    let capacity = insert_capacity(args)?;
+    let capacity = insert_capacity(keyspace, args)?;
     reply.array(args.remaining());
     for result in add_items(keyspace, context, key, args, capacity, NX)? {
         match reply.protocol() {
@@ -193,13 +217,12 @@ fn add_items(
     is_unique: bool,
 ) -> Outcome<Vec<Result<bool, Refusal>>> {
     if !keyspace.exists(context, key) {
-        keyspace.put_module(context, key, create(capacity.ok_or(NOT_FOUND)?, DEFAULT_OPTIONS)?);
+        put_new(keyspace, context, key, create(capacity.ok_or(NOT_FOUND)?, options_of(defaults(keyspace)))?);
     }
-    let mut filter = keyspace.edit_module::<CuckooFilter>(context, key)?.expect("the key exists");
-    // The source of a replayed command may allow more tables.
-    if filter.tables.len() >= EXPANSIONS_MAX && !context.is_replayed {
+    if keyspace.peek_module(context, key).is_some_and(|filter| has_most_tables(keyspace, context, filter)) {
         return Err("Maximum expansions reached".into());
     }
+    let mut filter = keyspace.edit_module::<CuckooFilter>(context, key)?.expect("the key exists");
     let before = context.is_replayed.then(|| CuckooFilter::clone(&filter));
     let add = |item| if is_unique && filter.contains(item) { Ok(false) } else { filter.insert(item).map(|()| true) };
     let results: Vec<_> = items.rest().map(add).collect();

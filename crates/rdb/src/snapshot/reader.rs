@@ -236,6 +236,8 @@ fn read_settings(input: &mut Input<'_>) -> Read<Settings> {
         stream_chunk_bytes_max,
         stream_chunk_entries_max,
         hyperloglog_sparse_bytes_max,
+        // The owner of the snapshot stores the others.
+        ..Settings::new(hash_key)
     })
 }
 

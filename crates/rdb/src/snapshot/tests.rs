@@ -24,6 +24,7 @@ fn settings(random: &mut Random) -> Settings {
         stream_chunk_bytes_max,
         stream_chunk_entries_max,
         hyperloglog_sparse_bytes_max: random.below(20_000),
+        ..Settings::new([0; 2])
     }
 }
 

@@ -82,7 +82,12 @@ impl Evictor {
         let evictable = rule.map_or(Evictable::Never, |rule| evictable(&shard.data.blocking().read(), rule));
         let data_bytes = shard.applied.data_bytes();
         shard.limits.headroom.record(data_bytes);
-        shard.limits.memory.record(data_bytes, settings.maxmemory_bytes, evictable, || clock.monotonic_ns());
+        let counts_indexes = settings.maxmemory_counts_indexes;
+        let index_bytes = if counts_indexes { search::index_bytes(&shard.data.blocking().read()) as u64 } else { 0 };
+        shard
+            .limits
+            .memory
+            .record(data_bytes + index_bytes, settings.maxmemory_bytes, evictable, || clock.monotonic_ns());
     }
 
     /// Chooses keys to evict and proposes their deletion, if this replica leads and is at `maxmemory`.
@@ -116,10 +121,13 @@ impl Evictor {
         if data.import.is_some() {
             return;
         }
+        // A key frees its share of the indexes too. If that is wrong, the next round corrects it.
+        let (data_bytes, used_bytes) = (shard.used_bytes(), shard.limits.memory.used_bytes());
+        let weight = if settings.maxmemory_counts_indexes { used_bytes.div_ceil(data_bytes).max(1) } else { 1 };
         while bytes < wanted && payload.len() < BATCH_BYTES_MAX {
             let Some(victim) = self.pool.next(&data, rule, &mut self.random) else { break };
             put_deletion(&mut payload, &victim);
-            bytes += victim.bytes as u64;
+            bytes += victim.bytes as u64 * weight;
             keys += 1;
             // Ignore the time limit until the evicted bytes match the data's growth since the last round. Otherwise
             // writes would outrun eviction.

@@ -21,7 +21,7 @@ const NO_PROGRESS_MAX_NS: u64 = 2 * STALLED_AFTER_NS;
 const COPIES_IN_FLIGHT: u64 = 4;
 
 impl Shard {
-    /// The usage that is compared with `maxmemory`: the data, plus the memory of an empty shard.
+    /// The usage that is always compared with `maxmemory`: the data, plus the memory of an empty shard.
     pub fn used_bytes(&self) -> u64 {
         self.applied.data_bytes() + EMPTY_BYTES
     }

@@ -216,7 +216,7 @@ fn clients_that_keep_copies_are_told_when_the_data_is_replaced_or_the_leadership
 fn the_state_outside_the_keyspace_is_restored() {
     let mut settings = ShardSettings::default();
     settings
-        .take_pairs([("maxmemory", "12582912"), ("appendfsync", "everysec")])
+        .take_pairs([("maxmemory", "12582912"), ("appendfsync", "everysec"), ("cf-bucket-size", "4")])
         .expect("they are settings of a shard");
     for sequence in [None, Some(0), Some(u64::MAX)] {
         let last_accepted = LastAccepted { term: 7, sequence };
@@ -227,6 +227,7 @@ fn the_state_outside_the_keyspace_is_restored() {
         let mut rest = &bytes[..];
         let found = decode_metadata(&mut rest, new_keyspace()).expect("just written");
         assert!(rest.is_empty() && found.settings == settings);
+        assert_eq!(found.keyspace.settings().modules.cuckoo.bucket_size, 4);
         assert!(found.last_accepted == last_accepted && found.fence == fence);
         assert!((0..bytes.len()).all(|end| decode_metadata(&mut &bytes[..end], new_keyspace()).is_none()));
     }

@@ -8,7 +8,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use keyspace::{Accesses, PackedLimits};
+use keyspace::{Accesses, ModuleDefaults, PackedLimits, SeriesDefaults};
 
 use crate::state::users::SharedUsers;
 
@@ -48,6 +48,10 @@ pub struct ShardSettings {
     pub zset_max_listpack_value: u64,
     /// Longest HyperLogLog in the sparse encoding, in bytes.
     pub hll_sparse_max_bytes: u64,
+    /// Whether the memory of search indexes counts towards `maxmemory`.
+    pub maxmemory_counts_indexes: bool,
+    /// The options of new filters and time series.
+    pub modules: ModuleDefaults,
     /// The ACL users of a standalone server. They are not a directive: a separate kind of log entry replaces them.
     pub users: SharedUsers,
 }
@@ -72,6 +76,8 @@ impl Default for ShardSettings {
             zset_max_listpack_entries: 128,
             zset_max_listpack_value: 64,
             hll_sparse_max_bytes: 3000,
+            maxmemory_counts_indexes: false,
+            modules: ModuleDefaults::OF_REDIS,
             users: SharedUsers::default(),
         }
     }
@@ -220,6 +226,7 @@ impl ShardSettings {
                 size => size.max(-5),
             },
             hyperloglog_sparse_bytes_max: count(self.hll_sparse_max_bytes),
+            modules: self.modules,
         }
     }
 
@@ -235,10 +242,21 @@ impl ShardSettings {
         }
     }
 
-    /// The settings as pairs of a name and a value, always in the same order, as in a snapshot.
+    /// The settings as pairs of a name and a value, always in the same order.
     pub fn to_pairs(&self) -> Vec<(&'static str, String)> {
         let mut settings = self.clone();
         PAIRS.iter().map(|(name, value)| (*name, value(&mut settings).to_text())).collect()
+    }
+
+    /// The pairs of a snapshot. It has a setting that version 0.3.0 lacks only if that was changed.
+    pub(crate) fn to_stored_pairs(&self) -> Vec<(&'static str, String)> {
+        let pairs = self.to_pairs().into_iter().zip(Self::default().to_pairs());
+        pairs.filter(|(pair, default)| Self::is_known_to_0_3(pair.0) || pair != default).map(|(pair, _)| pair).collect()
+    }
+
+    /// Whether version 0.3.0 has a setting. Only a group that writes [`crate::NEW_SETTINGS_FORMAT`] can store another.
+    pub fn is_known_to_0_3(name: &str) -> bool {
+        PAIRS[..FIRST_PAIR_COUNT].iter().any(|(known, _)| *known == name)
     }
 
     /// Sets the values from pairs as [`Self::to_pairs`] writes them. Returns `None`, and changes nothing, if this
@@ -262,38 +280,71 @@ trait Value {
     fn take_text(&mut self, text: &str) -> Option<()>;
 }
 
-impl<T: fmt::Display + FromStr> Value for T {
+impl<T: fmt::Display + FromStr> Value for &mut T {
     fn to_text(&self) -> String {
         self.to_string()
     }
 
     fn take_text(&mut self, text: &str) -> Option<()> {
-        *self = text.parse().ok()?;
+        **self = text.parse().ok()?;
+        Some(())
+    }
+}
+
+/// A value that is spelled as one of these words: the first for 0 or false, and so on.
+struct Word<'a, T>(&'a mut T, &'static [&'static str]);
+
+impl<T: Copy + Into<usize> + TryFrom<u8>> Value for Word<'_, T> {
+    fn to_text(&self) -> String {
+        self.1[(*self.0).into()].to_owned()
+    }
+
+    fn take_text(&mut self, text: &str) -> Option<()> {
+        *self.0 = u8::try_from(self.1.iter().position(|word| *word == text)?).ok()?.try_into().ok()?;
         Some(())
     }
 }
 
 /// The name of a setting, and an accessor for its value.
-type Pair = (&'static str, fn(&mut ShardSettings) -> &mut dyn Value);
+type Pair = (&'static str, fn(&mut ShardSettings) -> Box<dyn Value + '_>);
 
+/// How many of the [`PAIRS`] version 0.3.0 has.
+const FIRST_PAIR_COUNT: usize = 16;
 /// All settings. Their names and order are part of the entry and snapshot formats, and must not change.
-const PAIRS: [Pair; 16] = [
-    ("appendfsync", |settings| &mut settings.appendfsync),
-    ("maxmemory", |settings| &mut settings.maxmemory_bytes),
-    ("maxmemory-policy", |settings| &mut settings.maxmemory_policy),
-    ("lfu-log-factor", |settings| &mut settings.lfu_log_factor),
-    ("lfu-decay-time", |settings| &mut settings.lfu_decay_minutes),
-    ("hash-max-listpack-entries", |settings| &mut settings.hash_max_listpack_entries),
-    ("hash-max-listpack-value", |settings| &mut settings.hash_max_listpack_value),
-    ("list-max-listpack-size", |settings| &mut settings.list_max_listpack_size),
-    ("stream-node-max-bytes", |settings| &mut settings.stream_node_max_bytes),
-    ("stream-node-max-entries", |settings| &mut settings.stream_node_max_entries),
-    ("set-max-intset-entries", |settings| &mut settings.set_max_intset_entries),
-    ("set-max-listpack-entries", |settings| &mut settings.set_max_listpack_entries),
-    ("set-max-listpack-value", |settings| &mut settings.set_max_listpack_value),
-    ("zset-max-listpack-entries", |settings| &mut settings.zset_max_listpack_entries),
-    ("zset-max-listpack-value", |settings| &mut settings.zset_max_listpack_value),
-    ("hll-sparse-max-bytes", |settings| &mut settings.hll_sparse_max_bytes),
+const PAIRS: [Pair; 31] = [
+    ("appendfsync", |settings| Box::new(&mut settings.appendfsync)),
+    ("maxmemory", |settings| Box::new(&mut settings.maxmemory_bytes)),
+    ("maxmemory-policy", |settings| Box::new(&mut settings.maxmemory_policy)),
+    ("lfu-log-factor", |settings| Box::new(&mut settings.lfu_log_factor)),
+    ("lfu-decay-time", |settings| Box::new(&mut settings.lfu_decay_minutes)),
+    ("hash-max-listpack-entries", |settings| Box::new(&mut settings.hash_max_listpack_entries)),
+    ("hash-max-listpack-value", |settings| Box::new(&mut settings.hash_max_listpack_value)),
+    ("list-max-listpack-size", |settings| Box::new(&mut settings.list_max_listpack_size)),
+    ("stream-node-max-bytes", |settings| Box::new(&mut settings.stream_node_max_bytes)),
+    ("stream-node-max-entries", |settings| Box::new(&mut settings.stream_node_max_entries)),
+    ("set-max-intset-entries", |settings| Box::new(&mut settings.set_max_intset_entries)),
+    ("set-max-listpack-entries", |settings| Box::new(&mut settings.set_max_listpack_entries)),
+    ("set-max-listpack-value", |settings| Box::new(&mut settings.set_max_listpack_value)),
+    ("zset-max-listpack-entries", |settings| Box::new(&mut settings.zset_max_listpack_entries)),
+    ("zset-max-listpack-value", |settings| Box::new(&mut settings.zset_max_listpack_value)),
+    ("hll-sparse-max-bytes", |settings| Box::new(&mut settings.hll_sparse_max_bytes)),
+    ("maxmemory-counts-indexes", |settings| Box::new(Word(&mut settings.maxmemory_counts_indexes, &["no", "yes"]))),
+    ("bf-error-rate", |settings| Box::new(&mut settings.modules.bloom.error_rate)),
+    ("bf-initial-size", |settings| Box::new(&mut settings.modules.bloom.capacity)),
+    ("bf-expansion-factor", |settings| Box::new(&mut settings.modules.bloom.expansion)),
+    ("cf-bucket-size", |settings| Box::new(&mut settings.modules.cuckoo.bucket_size)),
+    ("cf-initial-size", |settings| Box::new(&mut settings.modules.cuckoo.capacity)),
+    ("cf-max-iterations", |settings| Box::new(&mut settings.modules.cuckoo.max_iterations)),
+    ("cf-expansion-factor", |settings| Box::new(&mut settings.modules.cuckoo.expansion)),
+    ("cf-max-expansions", |settings| Box::new(&mut settings.modules.cuckoo.tables_max)),
+    ("ts-duplicate-policy", |settings| {
+        Box::new(Word(&mut settings.modules.series.duplicate_policy, SeriesDefaults::DUPLICATE_POLICIES))
+    }),
+    ("ts-retention-policy", |settings| Box::new(&mut settings.modules.series.retention_ms)),
+    ("ts-encoding", |settings| Box::new(Word(&mut settings.modules.series.encoding, SeriesDefaults::ENCODINGS))),
+    ("ts-chunk-size-bytes", |settings| Box::new(&mut settings.modules.series.chunk_bytes)),
+    ("ts-ignore-max-time-diff", |settings| Box::new(&mut settings.modules.series.ignored_ms)),
+    ("ts-ignore-max-val-diff", |settings| Box::new(&mut settings.modules.series.ignored_difference)),
 ];
 
 #[cfg(test)]
@@ -316,6 +367,14 @@ mod tests {
             assert!(other.take_pairs([("appendfsync", "no"), unknown]).is_none(), "{unknown:?}");
         }
         assert_eq!(settings, other, "what is not known changes nothing");
+    }
+
+    #[test]
+    fn a_snapshot_has_a_new_setting_only_if_it_was_changed() {
+        let mut settings = ShardSettings::default();
+        assert_eq!(settings.to_stored_pairs(), settings.to_pairs()[..16]);
+        settings.take_pairs([("ts-encoding", "uncompressed"), ("bf-error-rate", "0.01")]).unwrap();
+        assert_eq!(settings.to_stored_pairs()[16..], [("ts-encoding", "uncompressed".to_owned())]);
     }
 
     #[test]

@@ -3,13 +3,14 @@
 //! ```text
 //! part        time u64 | read set | settings, 11 x u64 | list of (seed u64, operation)
 //! read set    u8 0, list of (database u8, present u8, revision u64, key)  or  u8 1, revision of the keyspace u64
-//!             Entry format 7 adds 2 to its first byte if the writes run with `Semantics::V3`
+//!             Entry format 7 adds 2 to its first byte if the writes run with `Semantics::V3`,
+//!             and 4 if the settings go on with the defaults of modules, 14 x u64
 //! operation   database u8 | u8 1 for RESP3 | u8 1 in a script | u8 1 for a trial | optional event u8 | RESP array
 //! ```
 
 use bytes::Bytes;
 use commands::{Flags, Handler, Spec};
-use keyspace::{Context, EventClass, PackedLimits, Semantics, Settings};
+use keyspace::{Context, EventClass, ModuleDefaults, PackedLimits, Semantics, Settings};
 use resp::{ArgumentRanges, Arguments, Protocol};
 use slot::Slot;
 
@@ -153,27 +154,38 @@ impl Field for Operation {
 impl Field for Part {
     fn put(&self, out: &mut Vec<u8>) {
         self.time_ms.put(out);
-        (u8::from(matches!(self.reads, ReadSet::All(_))) + 2 * u8::from(self.semantics == Semantics::V3)).put(out);
+        let has_defaults = self.settings.modules != ModuleDefaults::OF_REDIS;
+        let flags =
+            [matches!(self.reads, ReadSet::All(_)), self.semantics == Semantics::V3, has_defaults].map(u8::from);
+        (flags[0] + 2 * flags[1] + 4 * flags[2]).put(out);
         match &self.reads {
             ReadSet::Keys(keys) => keys.put(out),
             ReadSet::All(revision) => revision.put(out),
         }
         put_settings(&self.settings, out);
+        if has_defaults {
+            self.settings.modules.to_numbers().iter().for_each(|number| number.put(out));
+        }
         self.writes.put(out);
     }
 
     fn take_from(rest: &mut Bytes) -> Option<Self> {
-        let (time_ms, kind @ 0..=3_u8) = take_field(rest)? else { return None };
+        let (time_ms, kind @ 0..=7_u8) = take_field(rest)? else { return None };
         let is_all = kind & 1 != 0;
         let semantics = if kind & 2 == 0 { Semantics::V2 } else { Semantics::V3 };
         let reads = if is_all { ReadSet::All(take_field(rest)?) } else { ReadSet::Keys(take_field(rest)?) };
-        Some(Self { time_ms, reads, settings: take_settings(rest)?, semantics, writes: take_field(rest)? })
+        let mut settings = take_settings(rest)?;
+        if kind & 4 != 0 {
+            settings.modules = ModuleDefaults::from_numbers(|| u64::take_from(rest))?;
+        }
+        Some(Self { time_ms, reads, settings, semantics, writes: take_field(rest)? })
     }
 }
 
 fn put_settings(settings: &Settings, out: &mut Vec<u8>) {
     let Settings {
         hash_key: _,
+        modules: _,
         hash,
         set,
         sorted_set,
@@ -194,6 +206,7 @@ fn take_settings(rest: &mut Bytes) -> Option<Settings> {
     let mut packed = || Some(PackedLimits { entries_max: limit()?, value_bytes_max: limit()? });
     Some(Settings {
         hash_key: [0; 2],
+        modules: ModuleDefaults::OF_REDIS,
         hash: packed()?,
         set: packed()?,
         sorted_set: packed()?,

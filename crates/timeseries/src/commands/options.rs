@@ -1,6 +1,6 @@
 //! The options of the commands that create or change a series.
 
-use keyspace::{Context, Labels, parse_double, parse_integer};
+use keyspace::{Context, Keyspace, Labels, ModuleDefaults, Semantics, parse_double, parse_integer};
 use module_api::{Args, Outcome};
 
 use super::UNKNOWN_OPTION;
@@ -18,8 +18,11 @@ const NAMED_LIKE_OPTION: &str =
 pub(super) fn take_key<'a>(args: &mut Args<'a>, context: &Context) -> Outcome<&'a [u8]> {
     let key = args.bytes()?;
     let mut names = WITH_ARGUMENTS.iter().chain(&["LABELS", "TIMESTAMP", "UNCOMPRESSED"]);
-    if !context.is_replayed && names.any(|name| key.eq_ignore_ascii_case(name.as_bytes())) {
-        return Err("ERR TSDB: the key is named like an option, such as retention: use another name".into());
+    if names.any(|name| key.eq_ignore_ascii_case(name.as_bytes())) {
+        if context.semantics < Semantics::V3 && !context.is_replayed {
+            return Err("ERR TSDB: the key is named like an option, such as retention: use another name".into());
+        }
+        context.differs_on_redis.set(Some("Redis takes the name of the key for an option"));
     }
     Ok(key)
 }
@@ -81,9 +84,16 @@ impl<'a> Options<'a> {
         Ok(())
     }
 
-    pub(super) fn create(&self) -> Outcome<Series> {
-        let mut series = Series::new();
-        series.chunk_size.is_compressed = self.is_compressed.unwrap_or(true);
+    pub(super) fn create(&self, keyspace: &Keyspace, context: &Context) -> Outcome<Series> {
+        let (mut series, defaults) = (Series::new(), keyspace.settings().modules.series);
+        if defaults != ModuleDefaults::OF_REDIS.series {
+            context.differs_on_redis.set(Some("a directive ts-* is set"));
+        }
+        series.retention_ms = defaults.retention_ms;
+        series.duplicate_policy = Some(DuplicatePolicy::ALL[defaults.duplicate_policy]);
+        series.ignored = Sample { time: defaults.ignored_ms, value: defaults.ignored_difference.get() };
+        series.chunk_size.bytes = defaults.chunk_bytes;
+        series.chunk_size.is_compressed = self.is_compressed.unwrap_or(defaults.encoding == 0);
         self.apply(&mut series)?;
         Ok(series)
     }

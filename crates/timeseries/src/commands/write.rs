@@ -18,7 +18,7 @@ const BEYOND_RETENTION: &str = "ERR TSDB: When a series has compactions, deletin
                                 the series retention period is not possible";
 
 pub(super) fn create(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
-    let (key, series) = (take_key(args, context)?, Options::parse(args, context)?.create()?);
+    let (key, series) = (take_key(args, context)?, Options::parse(args, context)?.create(keyspace, context)?);
     if keyspace.exists(context, key) {
         return Err("ERR TSDB: key already exists".into());
     }
@@ -46,7 +46,7 @@ pub(super) fn add(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Contex
     let (key, sample, options) =
         (take_key(args, context)?, parse_sample(args, context)?, Options::parse(args, context)?);
     if !keyspace.exists(context, key) {
-        keyspace.put_module(context, key, options.create()?);
+        keyspace.put_module(context, key, options.create(keyspace, context)?);
     }
     reply.integer(add_sample(keyspace, context, key, sample, options.on_duplicate)?);
     keyspace.notify(context, EventClass::Module, "ts.add", key);
@@ -94,7 +94,7 @@ pub(super) fn increment<const SIGN: i8>(
         return Err("ERR TSDB: cannot increment/decrement NaN value".into());
     }
     if !exists {
-        keyspace.put_module(context, key, options.create()?);
+        keyspace.put_module(context, key, options.create(keyspace, context)?);
     }
     let sample = Sample { time, value: last.value + f64::from(SIGN) * amount };
     reply.integer(add_sample(keyspace, context, key, sample, Some(DuplicatePolicy::Last))?);

@@ -99,7 +99,7 @@ pub(crate) fn config_set(
             node.change_settings(&plan);
             reply.ok();
         }
-        Ok(plan) if let Err(why) = control::check_settings_format(replica, plan.shard()) => {
+        Ok(plan) if let Err(why) = control::check_settings_format(replica, plan.named_of_shard()) => {
             reply.error(error_line(why))
         }
         Ok(plan) if plan.shard().is_empty() => return Next::Deferred(Deferred::Config(Box::new(plan))),
