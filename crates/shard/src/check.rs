@@ -9,8 +9,8 @@
 //! restart. The index of `begin` is the id of the check. The crate `control` drives a check on the leader.
 //!
 //! Clients have seen the leader's data, so the leader is the reference, and a majority repairs nothing. A follower that
-//! differs is *fenced*: it votes and stores the log, but serves no client. If no follower agrees with the leader, nobody
-//! is fenced, because a false alarm must not cause an outage.
+//! differs is *fenced*: it votes and stores the log, but serves no client. Nobody is fenced unless the leader's data has
+//! more independent copies than any other ([`Origin`]), because a false alarm must not cause an outage.
 
 pub(crate) mod digest;
 pub(crate) mod record;
@@ -44,8 +44,8 @@ pub enum CheckReply {
     Running(CheckProgress),
     /// The member has no result, for this reason.
     Abandoned(String),
-    /// The digest of all data, and the error if one of the member's files could not be read.
-    Digest(u64, Option<String>),
+    /// The digest of all data, the error if one of the member's files could not be read, and the id of its [`Origin`].
+    Digest(u64, Option<String>, Option<ReplicaId>),
     /// The digest of each bucket.
     Buckets(Arc<[u64]>),
     /// The keys of the buckets that were asked for.
@@ -61,6 +61,19 @@ pub struct CheckProgress {
     pub total_keys: u64,
     /// Grows with any work, also on files.
     pub steps: u64,
+}
+
+/// Whose memory a replica's data comes from, since the last check in which all replicas agreed. A snapshot passes a
+/// corruption on, so two replicas of the same origin that agree prove nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// The replica has applied the log itself.
+    #[default]
+    Own,
+    /// It has loaded a snapshot, which names this origin.
+    Of(ReplicaId),
+    /// It has loaded a snapshot whose format names no origin.
+    Unknown,
 }
 
 /// This replica's work on the newest check that it has applied.
@@ -85,6 +98,7 @@ pub struct Checks {
     /// Replicated state: only apply changes it.
     record: Mutex<Option<CheckRecord>>,
     run: Mutex<Run>,
+    origin: Mutex<Origin>,
     local: OnceLock<(GroupId, ReplicaId)>,
     is_fenced: AtomicBool,
     /// Notified when a check begins.
@@ -144,7 +158,30 @@ impl Checks {
             true => CheckReply::Running(CheckProgress { steps: applied_index, ..CheckProgress::default() }),
             false => CheckReply::Abandoned("it has loaded a snapshot meanwhile".to_owned()),
         };
-        self.with_run(id, |run| run.answer(query)).unwrap_or_else(missed)
+        let origin = self.origin_id();
+        self.with_run(id, |run| run.answer(query, origin)).unwrap_or_else(missed)
+    }
+
+    pub(crate) fn origin_id(&self) -> Option<ReplicaId> {
+        match *self.origin.lock() {
+            Origin::Own => self.local.get().map(|(_, replica)| *replica),
+            Origin::Of(replica) => Some(replica),
+            Origin::Unknown => None,
+        }
+    }
+
+    /// Applies the part of a snapshot that concerns checks.
+    pub(crate) fn install(&self, record: Option<CheckRecord>, origin: Option<ReplicaId>) {
+        *self.origin.lock() = origin.map_or(Origin::Unknown, Origin::Of);
+        self.set_record(record);
+    }
+
+    /// Applies the end of a check.
+    pub(crate) fn end(&self, record: CheckRecord) {
+        if record.is_complete && record.differing.is_empty() && self.newest_id() == record.id {
+            *self.origin.lock() = Origin::Own;
+        }
+        self.set_record(Some(record));
     }
 
     /// Tells the replica who it is, once its group is open.
@@ -153,8 +190,7 @@ impl Checks {
         self.publish(&self.record.lock());
     }
 
-    /// Applies the end of a check, or the record in a snapshot.
-    pub(crate) fn set_record(&self, record: Option<CheckRecord>) {
+    fn set_record(&self, record: Option<CheckRecord>) {
         let mut current = self.record.lock();
         *current = record;
         self.publish(&current);
@@ -184,13 +220,13 @@ impl Checks {
 }
 
 impl Run {
-    fn answer(&mut self, query: &CheckQuery) -> CheckReply {
+    fn answer(&mut self, query: &CheckQuery, origin: Option<ReplicaId>) -> CheckReply {
         self.was_asked = true;
         let ready = match query {
             CheckQuery::Digest => {
                 let both = self.digests.as_ref().zip(self.files.as_ref());
                 both.map(|(digests, files)| {
-                    CheckReply::Digest(digests.total(), files.as_ref().err().map(ToString::to_string))
+                    CheckReply::Digest(digests.total(), files.as_ref().err().map(ToString::to_string), origin)
                 })
             }
             CheckQuery::Buckets => self.digests.as_ref().map(|digests| CheckReply::Buckets(digests.buckets())),

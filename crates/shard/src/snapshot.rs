@@ -18,6 +18,7 @@
 //!                20 the RESP array of the change feed (feed.rs)
 //!                21 (format >= 9) the RESP array with the result of the last check (check/record.rs)
 //!                22 (format >= 9) the manifests of the function libraries (manifest.rs in `scripting`)
+//!                23 (format >= 9) the replica from whose memory the data comes, u64 (check.rs)
 //! ```
 //!
 //! The apply thread freezes the state, which copies nothing. Encoding can take seconds, so another thread does it, one
@@ -65,8 +66,8 @@ const WITH_SECTIONS: u32 = 5;
 const WITH_SEMANTICS: u32 = 6;
 /// The snapshot format that adds the `REPLY_TABLE` section.
 const WITH_REQUESTS: u32 = 7;
-/// The snapshot format that adds the `TRANSACTIONS` section. The next format adds `CHECK` and `MANIFESTS`, and tells
-/// version 0.3.0 that the group writes entries which that version cannot read.
+/// The snapshot format that adds the `TRANSACTIONS` section. The next format adds `CHECK`, `MANIFESTS` and `ORIGIN`,
+/// and tells version 0.3.0 that the group writes entries which that version cannot read.
 const WITH_TRANSACTIONS: u32 = 8;
 const USERS: u8 = 1;
 const CALLERS: u8 = 2;
@@ -79,6 +80,7 @@ const TRANSACTIONS: u8 = 13;
 const FEED: u8 = 20;
 const CHECK: u8 = 21;
 const MANIFESTS: u8 = 22;
+const ORIGIN: u8 = 23;
 
 /// The size of one encoded chunk of a snapshot. Encoding one takes a few ms.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -210,6 +212,7 @@ pub(crate) struct ShardMetadata<'a> {
     pub(crate) import: Option<&'a Import>,
     pub(crate) feed: Option<&'a Feed>,
     pub(crate) check: Option<&'a CheckRecord>,
+    pub(crate) origin: Option<raft::ReplicaId>,
     pub(crate) migrations: &'a SlotMigrations,
     /// The encoded reply table.
     pub(crate) reply_table: &'a [u8],
@@ -282,6 +285,9 @@ impl ShardMetadata<'_> {
         if self.entry_format > TRANSACTIONS_FORMAT && libraries.functions_count() > 0 {
             sections.push((MANIFESTS, Manifests::encode(libraries)));
         }
+        if let Some(origin) = self.origin.filter(|_| self.entry_format > TRANSACTIONS_FORMAT) {
+            sections.push((ORIGIN, origin.0.to_le_bytes().to_vec()));
+        }
         sections
     }
 }
@@ -293,7 +299,7 @@ fn encode_metadata(settings: &ShardSettings, last_accepted: LastAccepted, fence:
         out.extend_from_slice(&sequence.to_le_bytes());
     }
     let length = |length: usize| u32::try_from(length).expect("settings are few and short").to_le_bytes();
-    let pairs = settings.to_pairs();
+    let pairs = settings.to_stored_pairs();
     out.extend_from_slice(&length(pairs.len()));
     for (name, value) in &pairs {
         for text in [name.as_bytes(), value.as_bytes()] {
@@ -319,7 +325,7 @@ fn put_slots(out: &mut Vec<u8>, slots: &SlotSet) {
     }
 }
 
-fn decode_metadata(rest: &mut &[u8], keyspace: Keyspace) -> Option<ShardState> {
+fn decode_metadata(rest: &mut &[u8], mut keyspace: Keyspace) -> Option<ShardState> {
     let term = u64::from_le_bytes(take(rest)?);
     let sequence = match take(rest)? {
         [0] => None,
@@ -331,6 +337,7 @@ fn decode_metadata(rest: &mut &[u8], keyspace: Keyspace) -> Option<ShardState> {
         let (name, value) = (decode_text(rest)?, decode_text(rest)?);
         settings.take_pairs([(name, value)])?;
     }
+    keyspace.set_settings(keyspace::Settings { modules: settings.modules, ..*keyspace.settings() });
     let fence = decode_fence(rest)?;
     let scripts = if rest.is_empty() { Scripts::default() } else { Scripts::decode(rest)? };
     let last_accepted = LastAccepted { term, sequence };
@@ -344,6 +351,7 @@ fn decode_metadata(rest: &mut &[u8], keyspace: Keyspace) -> Option<ShardState> {
         import,
         feed,
         check: None,
+        origin: None,
         reply_table,
         transactions: TransactionTable::default(),
         settings,
@@ -387,6 +395,7 @@ fn decode_section(rest: &mut &[u8], state: &mut ShardState, manifests: &mut Mani
             let mut ranges = ArgumentRanges::default();
             state.feed = Some(Feed::parse(resp::parse_stored(content, &mut ranges).ok()?)?);
         }
+        ORIGIN => state.origin = Some(raft::ReplicaId(u64::from_le_bytes(content.try_into().ok()?))),
         MANIFESTS => *manifests = Manifests::decode(content)?,
         CHECK => {
             let mut ranges = ArgumentRanges::default();

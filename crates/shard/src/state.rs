@@ -47,6 +47,8 @@ pub(crate) struct ShardState {
     pub(crate) migrations: SlotMigrations,
     pub(crate) feed: Option<Feed>,
     pub(crate) check: Option<CheckRecord>,
+    /// See [`crate::check::Origin`].
+    pub(crate) origin: Option<raft::ReplicaId>,
     pub(crate) reply_table: ReplyTable,
     pub(crate) transactions: TransactionTable,
     pub(crate) settings: ShardSettings,

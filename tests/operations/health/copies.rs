@@ -79,6 +79,32 @@ fn nobody_is_fenced_if_no_follower_agrees_with_the_leader() {
 }
 
 #[test]
+fn a_copy_of_a_wrong_master_fences_nobody_not_even_after_a_restart() {
+    let (mut trio, admin) = trio();
+    let leader = trio.leader();
+    let [copy, correct] = trio.others(leader)[..] else { panic!("three nodes") };
+    let mut client = trio.nodes[leader].client();
+    assert_eq!(client.run("SET order paid"), Value::ok());
+    admin.says("check", 0, "copies: 3");
+    assert_eq!(client.run("DEBUG SET-LOCAL order open"), Value::ok());
+    assert!(client.run("BGREWRITEAOF").text().contains("started"));
+    wait_for("a snapshot", || (trio.nodes[leader].info("aof_rewrite_in_progress") == "0").then_some(()));
+    snapshot(&trio.nodes[leader]);
+    trio.nodes[copy].kill();
+    fs::remove_dir_all(data(&trio.nodes[copy])).unwrap();
+    trio.nodes[copy].restart();
+    wait_for("a copy", || (trio.nodes[copy].client().run("GET order").text() == "open").then_some(()));
+    admin.await_well();
+    trio.nodes[copy].kill();
+    trio.nodes[copy].restart();
+    admin.await_well();
+
+    admin.says("check", 5, &format!("{} differs", address(trio.nodes[correct].port)));
+    admin.await_status(5, "the master may be wrong");
+    assert_eq!(trio.nodes[correct].client().run("GET order").text(), "paid");
+}
+
+#[test]
 fn a_master_that_differed_from_all_does_not_lead_again_after_a_restart() {
     let mut nodes = Nodes::create_with(3, 0, &["admin-port FREE-PORT", "enable-debug-command yes"]);
     let admin = Admin::of(&nodes.list);

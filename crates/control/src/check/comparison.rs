@@ -83,10 +83,13 @@ fn log(node: &ControlPlane, group: &Group, Finding { member, verdict }: &Finding
 impl Comparison<'_> {
     /// Returns no record if the leader itself has no digest.
     async fn compare(&self) -> (Vec<Finding>, Option<CheckRecord>) {
-        let (mut findings, mut digests) = (Vec::new(), Vec::new());
+        let (mut findings, mut digests, mut copies) = (Vec::new(), Vec::new(), Vec::new());
         for (member, reply) in self.members.iter().zip(self.collect(&self.members, &CheckQuery::Digest).await) {
             let (digest, verdict) = match reply {
-                CheckReply::Digest(digest, damage) => (Some(digest), damage.map(Verdict::Damaged)),
+                CheckReply::Digest(digest, damage, origin) => {
+                    copies.push((digest, origin));
+                    (Some(digest), damage.map(Verdict::Damaged))
+                }
                 CheckReply::Abandoned(why) => (None, Some(Verdict::NotCompared(why))),
                 _ => (None, Some(Verdict::NotCompared("its answer cannot be read".to_owned()))),
             };
@@ -101,6 +104,7 @@ impl Comparison<'_> {
         }
         let before = self.replica.shard.checks.record();
         let had_witnesses = before.as_ref().is_some_and(|before| before.is_complete || before.differing.len() > 1);
+        let prevails = prevails(digest, &copies);
         let before = |id| before.as_ref()?.is_fenced(self.group.id(), id);
         let record = CheckRecord {
             group: self.group.id(),
@@ -110,7 +114,7 @@ impl Comparison<'_> {
             version: DIGEST_VERSION,
             digest,
             is_complete: digests.iter().all(|(_, digest)| digest.is_some()),
-            differing: differing((digests[0].0, digest), &digests[1..], had_witnesses, before),
+            differing: differing((digests[0].0, digest), &digests[1..], had_witnesses, prevails, before),
         };
         (findings, Some(record))
     }
@@ -211,6 +215,16 @@ impl Poll {
     }
 }
 
+/// Whether the data with this digest has several independent copies, and more than any other data. Each copy has a digest
+/// and an origin. An unknown origin counts only for the other side.
+fn prevails(digest: u64, copies: &[(u64, Option<ReplicaId>)]) -> bool {
+    let origins = |of: u64| copies.iter().filter(move |(digest, _)| *digest == of).map(|(_, origin)| *origin);
+    let known_count = |of| origins(of).flatten().collect::<BTreeSet<_>>().len();
+    let others = copies.iter().map(|(other, _)| *other).filter(|other| *other != digest);
+    let counts = others.map(|other| known_count(other) + origins(other).filter(Option::is_none).count());
+    known_count(digest) > counts.fold(1, usize::max)
+}
+
 /// Lists the followers that differ from the leader, each with whether it is fenced. A follower without a digest keeps
 /// the state that it had `before`, and so does one that no other follower can testify against now.
 ///
@@ -223,12 +237,13 @@ fn differing(
     (leader, of_leader): (ReplicaId, u64),
     followers: &[(ReplicaId, Option<u64>)],
     had_witnesses: bool,
+    prevails: bool,
     before: impl Fn(ReplicaId) -> Option<bool>,
 ) -> Vec<(ReplicaId, bool)> {
     let is_disputed = had_witnesses
         && before(leader).is_none()
         && followers.iter().any(|(replica, _)| before(*replica) == Some(false));
-    let is_confirmed = !is_disputed && followers.iter().any(|(_, digest)| *digest == Some(of_leader));
+    let is_confirmed = prevails && !is_disputed;
     let state = |(replica, digest): &(ReplicaId, Option<u64>)| match digest {
         None => Some((*replica, before(*replica).or_else(|| before(leader).map(|_| is_confirmed))?)),
         Some(digest) => (*digest != of_leader).then(|| (*replica, is_confirmed || before(*replica) == Some(true))),
@@ -244,9 +259,13 @@ mod tests {
     fn a_follower_is_fenced_only_if_another_one_agrees_with_the_leader() {
         let (one, two) = (ReplicaId(1), ReplicaId(2));
         let found = |first, second, before: Option<bool>| {
-            differing((ReplicaId(0), 7), &[(one, first), (two, second)], false, |replica| {
-                before.filter(|_| replica == two)
-            })
+            differing(
+                (ReplicaId(0), 7),
+                &[(one, first), (two, second)],
+                false,
+                [first, second].contains(&Some(7)),
+                |replica| before.filter(|_| replica == two),
+            )
         };
         assert_eq!(found(Some(7), Some(8), None), [(two, true)]);
         assert_eq!(found(Some(8), Some(8), None), [(one, false), (two, false)]);
@@ -257,10 +276,21 @@ mod tests {
     }
 
     #[test]
+    fn data_prevails_by_its_independent_copies() {
+        let [a, b, c, d, e] = [0, 1, 2, 3, 4].map(|id| Some(ReplicaId(id)));
+        assert!(prevails(7, &[(7, a), (7, b), (8, c)]) && prevails(7, &[(7, a), (7, b), (8, c), (9, d), (8, c)]));
+        assert!(!prevails(7, &[(7, a), (7, a), (8, c)]) && !prevails(7, &[(7, a), (7, None), (8, c)]));
+        assert!(!prevails(7, &[(7, a), (7, b), (8, c), (8, d), (8, e)]));
+        assert!(!prevails(7, &[(7, a), (7, b), (8, None), (8, None)]));
+    }
+
+    #[test]
     fn a_new_copy_of_a_disputed_leader_fences_nobody() {
         let [leader, old, new] = [0, 1, 2].map(ReplicaId);
         let found = |had_witnesses| {
-            differing((leader, 7), &[(old, Some(8)), (new, Some(7))], had_witnesses, |id| (id == old).then_some(false))
+            differing((leader, 7), &[(old, Some(8)), (new, Some(7))], had_witnesses, true, |id| {
+                (id == old).then_some(false)
+            })
         };
         assert_eq!([found(true), found(false)], [[(old, false)], [(old, true)]]);
     }
@@ -269,7 +299,7 @@ mod tests {
     fn an_absent_master_that_differed_from_all_others_is_fenced() {
         let [leader, follower, former] = [0, 1, 2].map(ReplicaId);
         let found = |digest| {
-            differing((leader, 7), &[(follower, digest), (former, None)], true, |replica| {
+            differing((leader, 7), &[(follower, digest), (former, None)], true, digest.is_some(), |replica| {
                 (replica != former).then_some(false)
             })
         };

@@ -184,6 +184,9 @@ pub struct Digest {
     /// The error if one of the replica's files could not be read.
     #[prost(string, optional, tag = "2")]
     pub damage: ::core::option::Option<::prost::alloc::string::String>,
+    /// The replica from whose memory the data comes, if that is known.
+    #[prost(fixed64, optional, tag = "3")]
+    pub origin: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KeyDigests {

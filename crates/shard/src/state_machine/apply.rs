@@ -135,6 +135,7 @@ impl Apply {
                 let check = self.shard.checks.record();
                 let rest = ShardMetadata {
                     check: check.as_ref(),
+                    origin: self.shard.checks.origin_id(),
                     settings: &self.settings,
                     last_accepted: self.last_accepted,
                     fence: &fence,
@@ -189,7 +190,7 @@ impl Apply {
                 self.shard.formats.record(format).expect("the format of a decoded snapshot is supported");
             }
         }
-        self.shard.checks.set_record(state.check.take());
+        self.shard.checks.install(state.check.take(), state.origin);
         self.shard.held_slots.follow(&state.migrations);
         let ShardState { keyspace, fence, scripts, migrations, import, feed, reply_table, transactions, .. } = state;
         self.shard.transactions.lock_queue.replace_locks(transactions.locks());

@@ -67,7 +67,7 @@ pub(super) fn apply_check_entry(
     } else {
         let record =
             CheckRecord::parse(words).ok_or(EntryError::Malformed("a check that this version does not know"))?;
-        shard.checks.set_record(Some(record));
+        shard.checks.end(record);
     }
     Ok(())
 }

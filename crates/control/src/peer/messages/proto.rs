@@ -96,7 +96,9 @@ impl Answer {
                 Kind::CheckRunning(proto::CheckProgress { done_keys, total_keys, steps })
             }
             Self::Check(CheckReply::Abandoned(why)) => Kind::CheckAbandoned(why),
-            Self::Check(CheckReply::Digest(digest, damage)) => Kind::Digest(proto::Digest { digest, damage }),
+            Self::Check(CheckReply::Digest(digest, damage, origin)) => {
+                Kind::Digest(proto::Digest { digest, damage, origin: origin.map(|origin| origin.0) })
+            }
             Self::Check(CheckReply::Buckets(digests)) => Kind::BucketDigests(Numbers { all: digests.to_vec() }),
             Self::Check(CheckReply::Keys(keys)) => {
                 let key =
@@ -127,7 +129,9 @@ impl Answer {
                 Self::Check(CheckReply::Running(CheckProgress { done_keys, total_keys, steps }))
             }
             Kind::CheckAbandoned(why) => Self::Check(CheckReply::Abandoned(why)),
-            Kind::Digest(proto::Digest { digest, damage }) => Self::Check(CheckReply::Digest(digest, damage)),
+            Kind::Digest(proto::Digest { digest, damage, origin }) => {
+                Self::Check(CheckReply::Digest(digest, damage, origin.map(raft::ReplicaId)))
+            }
             Kind::BucketDigests(Numbers { all }) => Self::Check(CheckReply::Buckets(all.into())),
             Kind::KeyDigests(keys) => {
                 let key = |proto::KeyDigest { database, name, digest }| {

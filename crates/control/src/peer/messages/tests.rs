@@ -103,7 +103,7 @@ fn answers_come_back_as_they_were_and_cuts_are_noticed() {
             data_bytes: 8,
             report: shard::VoterReport { is_fit: true, unreached_count: 2 },
         },
-        Answer::Check(shard::CheckReply::Digest(7, Some("damaged".into()))),
+        Answer::Check(shard::CheckReply::Digest(7, Some("damaged".into()), Some(ReplicaId(3)))),
         Answer::Check(shard::CheckReply::Buckets([7, 8].into())),
         Answer::Check(shard::CheckReply::Keys(vec![shard::KeyDigest { database: 1, name: b"key".into(), digest: 2 }])),
         Answer::Offsets(vec![(node, 7), (NodeId([2; 20]), 8)]),
