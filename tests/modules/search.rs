@@ -344,3 +344,35 @@ fn what_the_previous_release_cannot_load_needs_the_new_formats() {
     assert_eq!([total(&mut client, "FT.SEARCH old jack"), total(&mut client, "FT.SEARCH new jon")], [1, 1]);
     assert_eq!(client.run("FT.DICTDUMP words").elements(), [Value::bulk("jim")]);
 }
+
+#[test]
+fn indexes_count_towards_maxmemory_only_by_a_directive() {
+    let server = Server::start(&["--maxmemory", "2mb"]);
+    let mut client = server.client();
+    let document =
+        |n: usize| format!("HSET item:{n} name {}", (0..20).map(|word| format!("w{n}x{word},")).collect::<String>());
+    run_all(&mut client, &[CREATE]);
+    (0..1500).for_each(|n| run_all(&mut client, &[&document(n)]));
+    run_all(&mut client, &["CONFIG SET maxmemory-counts-indexes yes"]);
+    refuses(&mut client, &document(1500), "OOM");
+    run_all(&mut client, &["CONFIG SET maxmemory-policy allkeys-lru", &document(1500)]);
+    let left = total(&mut client, COUNT);
+    assert!((300..1000).contains(&left), "{left}");
+    run_all(&mut client, &["CONFIG SET maxmemory-policy noeviction", "FT.DROPINDEX items"]);
+    (2000..3000).for_each(|n| run_all(&mut client, &[&document(n)]));
+}
+
+#[test]
+fn the_default_dialect_applies_on_all_shards_and_outlasts_a_restart() {
+    let (mut nodes, _, mut proxy) = cluster();
+    let query = "FT.SEARCH items @n>=101 LIMIT 0 0";
+    refuses(&mut proxy, query, "DIALECT 2");
+    run_all(&mut nodes.client(1), &["FT.CONFIG SET DEFAULT_DIALECT 2"]);
+    assert_eq!(total(&mut proxy, query), 100);
+    refuses(&mut proxy, &format!("{query} DIALECT 1"), "DIALECT 2");
+    nodes.list[2].kill();
+    nodes.list[2].restart();
+    wait_for("a result", || {
+        Some(nodes.client(2).run(query)).filter(|reply| *reply == Value::Array(vec![Value::Integer(100)]))
+    });
+}

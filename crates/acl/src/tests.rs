@@ -135,12 +135,12 @@ fn a_login_needs_the_right_password_of_a_user_who_is_on() {
 
 #[test]
 fn rules_about_what_cairn_lacks_are_kept_and_change_no_permission() {
-    let foreign = "+graph.query -ft.sugadd -cluster|flushslot +cluster|syncslots +tfcall -_ft.debug";
+    let foreign = "+graph.query -ft.mget -cluster|flushslot +cluster|syncslots +tfcall -_ft.debug";
     for base in ["-@all", "+@all", "-@all +cluster", "+@all -cluster"] {
         let (plain, ann) = (user(base), user(&format!("{base} {}", foreign.to_uppercase())));
         assert_eq!(text(&ann), format!("{} {foreign}", text(&plain)));
         assert_eq!(ann.foreign_rules().join(" "), foreign);
-        let for_modules = b" +graph.query -ft.sugadd +tfcall -_ft.debug";
+        let for_modules = b" +graph.query -ft.mget +tfcall -_ft.debug";
         assert_eq!(
             ann.script_line(),
             [&plain.script_line()[..], for_modules].concat(),

@@ -126,7 +126,9 @@ pub use query::{InPlace, PartHead, is_query_part, query_part, restrict_query};
 pub use renames::{Renamed, Renames};
 pub use run::{merge_parts, run_query, run_read, run_write, try_brief_read, try_read};
 pub use secrets::{REDACTED, secrets};
-pub use semantics::{depends_on_semantics, is_plain_write, payload_needs_v2, replays_wrongly_with_v1, resolve_under};
+pub use semantics::{
+    depends_on_semantics, is_plain_write, may_differ_with_v2, payload_needs_v2, replays_wrongly_with_v1, resolve_under,
+};
 pub use slots::{CLUSTER_DOWN, CROSS_SLOT, NOT_SERVED, slot_of};
 pub use sort_pattern::key_of_pattern;
 pub use spec::definition::{Access, CommandDefinition, LoadedCommand, parse_loaded_name};

@@ -47,6 +47,8 @@
 //! | `first` and `last` in TS.REVRANGE | follow the direction of the scan | follow time |
 //! | EMPTY at the ends of a range | omits the buckets, except for `twa` | reports those between two samples |
 //! | The neighbours of a bucket, for `twa` | may be samples that fail a filter | are the nearest numbers that pass |
+//! | A time series that is named like an option | is refused | works |
+//! | FT.SUGADD, FT.SUGDEL, and RESTORE of suggestions | fail | run |
 
 use keyspace::Semantics;
 use resp::{ArgumentRanges, Arguments};
@@ -99,6 +101,11 @@ pub fn depends_on_semantics(raw: &[u8]) -> bool {
     resp::parse_stored(raw, &mut ArgumentRanges::default()).is_ok_and(test)
 }
 
+/// Whether a write may have another result under `Semantics::V2` than under `Semantics::V3`.
+pub fn may_differ_with_v2(spec: &Spec, arguments: Arguments<'_>) -> bool {
+    spec.origin.is_some() || spec.name.starts_with("RESTORE") && arguments.get(3).is_some_and(payload_needs_v3)
+}
+
 /// Whether a write can serve no blocked client, and is the same under all semantics.
 pub fn is_plain_write(spec: &Spec) -> bool {
     static BY_ROW: std::sync::LazyLock<Vec<bool>> = std::sync::LazyLock::new(|| {
@@ -133,6 +140,11 @@ pub fn resolve_under(
 /// Whether a DUMP payload has an RDB type that only `Semantics::V2` restores.
 pub fn payload_needs_v2(payload: &[u8]) -> bool {
     rdb::is_redis_8_stream(payload) || rdb::is_module_value(payload)
+}
+
+/// Whether a DUMP payload has a type that only `Semantics::V3` restores.
+pub(crate) fn payload_needs_v3(payload: &[u8]) -> bool {
+    rdb::module_type_name(payload).is_some_and(|name| name == "trietype0")
 }
 
 fn has_many_pairs(arguments: Arguments<'_>) -> bool {

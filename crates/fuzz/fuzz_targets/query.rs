@@ -1,6 +1,6 @@
 //! Runs any query in both dialects, and any expression, on an index with every type of field.
 //!
-//! The first line of the input is the query, and the rest is the expression.
+//! The first line of the input is the query, and the rest is the expression. The rest is also a shape, and a Chinese text.
 #![no_main]
 
 #[path = "../../commands/tests/quoting/mod.rs"]
@@ -15,8 +15,10 @@ use libfuzzer_sys::fuzz_target;
 use resp::Value;
 use support::Client;
 
-const SET_UP: [&str; 4] = [
-    "FT.CREATE i SCHEMA t TEXT INDEXEMPTY u TEXT NOSTEM g TAG INDEXMISSING n NUMERIC SORTABLE p GEO \
+const SET_UP: [&str; 6] = [
+    "FT.CREATE other PREFIX 1 other LANGUAGE chinese SCHEMA t TEXT flat GEOSHAPE FLAT round GEOSHAPE",
+    "HSET other:fixed flat \"POLYGON((0 0, 0 4, 4 4, 4 0))\" round \"POLYGON((0 0, 0 4, 4 4, 4 0))\"",
+    "FT.CREATE i PREFIX 3 a b c SCHEMA t TEXT INDEXEMPTY u TEXT NOSTEM g TAG INDEXMISSING n NUMERIC SORTABLE p GEO \
      v VECTOR HNSW 6 TYPE INT8 DIM 2 DISTANCE_METRIC COSINE",
     "HSET a t \"dogs run and dogs bark\" u Zoë g x,y n 1 p 1,2 v ab",
     "HSET b t \"\" u \"a dog\" n -2.5 v cd",
@@ -59,4 +61,13 @@ fuzz_target!(|input: &[u8]| {
         }
     }
     run("FT.AGGREGATE", b"*", "2", &[b"LOAD", b"*", b"APPLY", expression, b"AS", b"x", b"SORTBY", b"1", b"@x"]);
+    for field in ["t", "flat", "round"] {
+        let call = |words: &[&[u8]]| {
+            CLIENT.with_borrow_mut(|client| client.call(&Vec::from_iter(words.iter().map(|word| word.to_vec()))))
+        };
+        call(&[b"HSET", b"other", field.as_bytes(), expression]);
+        let query = format!("@{field}:[WITHIN $shape] | @{field}:[DISJOINT $shape]");
+        call(&[b"FT.SEARCH", b"other", query.as_bytes(), b"PARAMS", b"2", b"shape", expression, b"DIALECT", b"3"]);
+        call(&[b"DEL", b"other"]);
+    }
 });

@@ -91,14 +91,14 @@ impl Indexes {
         if is(&["FT.CREATE", "FT._CREATEIFNX"]) {
             words[0] = b"FT._CREATEIFNX";
             if !self.refused.contains_key(subject) {
-                self.change(subject, without_skipped_scan(words));
+                self.change(subject, words);
             }
         } else if is(&["FT.ALTER", "FT._ALTERIFNX"]) {
             words[0] = b"FT._ALTERIFNX";
-            index.inspect(|index| self.change(index, without_skipped_scan(words)));
+            index.inspect(|index| self.change(index, words));
         } else if is(&["FT.SYNUPDATE"]) {
             index.inspect(|index| self.change(index, words));
-        } else if is(&["FT.DICTADD", "FT.DICTDEL"]) {
+        } else if is(&["FT.DICTADD", "FT.DICTDEL", "FT.CONFIG"]) {
             self.catalog = self.catalog.changed(command).map_err(|why| why.to_string())?;
         } else if is(&["FT.ALIASADD", "FT._ALIASADDIFNX", "FT.ALIASUPDATE"]) {
             let target = command.get(2).ok_or(DAMAGED)?;
@@ -162,26 +162,6 @@ impl Indexes {
 /// Whether a command has this name. Redis 8 puts an underscore before the names in its replication stream.
 fn is_named(name: &[u8], known: &str) -> bool {
     name.strip_prefix(b"_").unwrap_or(name).eq_ignore_ascii_case(known.as_bytes())
-}
-
-/// Removes the option SKIPINITIALSCAN from FT.CREATE or FT.ALTER. Redis, too, indexes all keys when it loads a file.
-fn without_skipped_scan(mut words: Vec<&[u8]>) -> Vec<&[u8]> {
-    let mut at = 2;
-    while let Some(word) = words.get(at) {
-        let count = || usize::try_from(keyspace::parse_integer(words.get(at + 1)?)?).ok();
-        let step = match word.to_ascii_uppercase().as_slice() {
-            b"SCHEMA" => break,
-            b"SKIPINITIALSCAN" => 0,
-            b"PREFIX" | b"STOPWORDS" => 2 + count().unwrap_or(0).min(words.len()),
-            b"FILTER" | b"LANGUAGE_FIELD" | b"SCORE_FIELD" => 2,
-            _ => 1,
-        };
-        if step == 0 {
-            words.remove(at);
-        }
-        at += step;
-    }
-    words
 }
 
 #[cfg(test)]

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use frostem::{Algorithm, Stemmer};
+use icu_segmenter::WordSegmenter;
+use icu_segmenter::options::WordBreakInvariantOptions;
 use module_api::Outcome;
 use rphonetic::{DoubleMetaphone, Encoder as _};
 
-use crate::error::{bad_query, unsupported};
+use crate::error::bad_query;
 
 /// A shorter word of a document gets no stem.
 const STEMMED_BYTES_MIN: usize = 4;
@@ -17,6 +19,7 @@ const STEMMED_BYTES_MAX: usize = 128;
 /// A shorter word gets no phonetic code.
 const PHONETIC_BYTES_MIN: usize = 3;
 
+const STOP_WORD_BYTES_MAX: usize = 5;
 /// In ascending order.
 const DEFAULT_STOP_WORDS: [&str; 33] = [
     "a", "an", "and", "are", "as", "at", "be", "but", "by", "for", "if", "in", "into", "is", "it", "no", "not", "of",
@@ -24,8 +27,8 @@ const DEFAULT_STOP_WORDS: [&str; 33] = [
 ];
 
 /// How many of the [`LANGUAGES`] version 0.3.0 knows.
-const FIRST_LANGUAGE_COUNT: usize = 17;
-const LANGUAGES: [(&str, Algorithm); 28] = [
+const FIRST_LANGUAGE_COUNT: u8 = 17;
+const LANGUAGES: [(&str, Algorithm); 29] = [
     ("english", Algorithm::English),
     ("arabic", Algorithm::Arabic),
     ("danish", Algorithm::Danish),
@@ -55,26 +58,27 @@ const LANGUAGES: [(&str, Algorithm); 28] = [
     ("nepali", Algorithm::Nepali),
     ("serbian", Algorithm::Serbian),
     ("yiddish", Algorithm::Yiddish),
+    // This row is the last. Chinese words have no stems: the stemmer is for the Latin words among them.
+    ("chinese", Algorithm::English),
 ];
-
-const UNSUPPORTED_LANGUAGES: [&str; 1] = ["chinese"];
 
 /// The language of a stemmer. The default is English.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Language(usize);
+pub(crate) struct Language(u8);
 
 impl Language {
     pub(crate) fn parse(name: &[u8]) -> Outcome<Self> {
         let is_named = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
-        if let Some(known) = Self::missing(name) {
-            return Err(unsupported(format!("the language {known}")));
-        }
-        LANGUAGES.iter().position(|(known, _)| is_named(known)).map(Self).ok_or_else(|| bad_query("No such language"))
+        (0..)
+            .zip(LANGUAGES)
+            .find(|(_, (known, _))| is_named(known))
+            .map(|(at, _)| Self(at))
+            .ok_or_else(|| bad_query("No such language"))
     }
 
-    /// The language of this name, if only Redis has its stemmer.
-    pub(crate) fn missing(name: &[u8]) -> Option<&'static str> {
-        UNSUPPORTED_LANGUAGES.into_iter().find(|known| name.eq_ignore_ascii_case(known.as_bytes()))
+    /// Whether the language has no spaces between its words.
+    pub(crate) fn is_segmented(self) -> bool {
+        usize::from(self.0) == LANGUAGES.len() - 1
     }
 
     pub(crate) fn is_known_to_0_3(self) -> bool {
@@ -82,13 +86,13 @@ impl Language {
     }
 
     pub(crate) fn name(self) -> &'static str {
-        LANGUAGES[self.0].0
+        LANGUAGES[usize::from(self.0)].0
     }
 
     /// The stem of a word of a query. It may be the word itself.
     pub(crate) fn stem(self, word: &[u8]) -> Cow<'_, [u8]> {
         let text = str::from_utf8(word).ok().filter(|text| text.len() <= STEMMED_BYTES_MAX);
-        match text.map(|text| Stemmer::new(LANGUAGES[self.0].1).stem(text)) {
+        match text.map(|text| Stemmer::new(LANGUAGES[usize::from(self.0)].1).stem(text)) {
             Some(Cow::Owned(stem)) if !stem.is_empty() => stem.into_bytes().into(),
             Some(Cow::Borrowed(stem)) if !stem.is_empty() => stem.as_bytes().into(),
             _ => word.into(),
@@ -123,6 +127,7 @@ impl StopWords {
 
     pub(crate) fn contains(&self, word: &[u8]) -> bool {
         match self {
+            Self::English if word.len() > STOP_WORD_BYTES_MAX => false,
             Self::English => DEFAULT_STOP_WORDS.binary_search_by(|known| known.as_bytes().cmp(word)).is_ok(),
             Self::Listed(words) => words.contains(word),
         }
@@ -137,17 +142,43 @@ pub(crate) struct Token<'a> {
 }
 
 /// The words of a text, without the stop words.
-pub(crate) fn tokens<'a>(text: &'a [u8], stop_words: &StopWords) -> impl Iterator<Item = Token<'a>> {
-    let mut at = 0;
-    let all = std::iter::from_fn(move || {
-        while at < text.len() && word_length(&text[at..]) == 0 {
-            at += 1;
+pub(crate) fn tokens<'a>(
+    text: &'a [u8],
+    stop_words: &StopWords,
+    language: Language,
+) -> impl Iterator<Item = Token<'a>> {
+    let (mut at, mut pending) = (0, Vec::new().into_iter());
+    let ranges = std::iter::from_fn(move || {
+        loop {
+            if let Some(range) = pending.next() {
+                return Some(range);
+            }
+            let start =
+                (at..text.len()).find(|start| is_word_byte(text[*start]) || word_length(&text[*start..]) > 0)?;
+            at = start + word_length(&text[start..]);
+            if !language.is_segmented() {
+                return Some(start..at);
+            }
+            pending =
+                Vec::from_iter(segments(&text[start..at]).into_iter().map(|one| start + one.start..start + one.end))
+                    .into_iter();
         }
-        let range = at..at + word_length(&text[at..]);
-        at = range.end;
-        (!range.is_empty()).then(|| Token { word: lowercase(unescape(&text[range.clone()])), range })
     });
+    let all = ranges.map(|range| Token { word: lowercase(unescape(&text[range.clone()])), range });
     all.filter(|token| !stop_words.contains(&token.word))
+}
+
+/// Splits a run of Chinese text into its words, and drops its punctuation. ASCII between them stays whole.
+pub(crate) fn segments(run: &[u8]) -> Vec<Range<usize>> {
+    let Some(text) = str::from_utf8(run).ok().filter(|text| !text.is_ascii()) else {
+        return Vec::from([0..run.len(); 1]);
+    };
+    let breaks = WordSegmenter::new_dictionary(WordBreakInvariantOptions::default()).segment_str(text);
+    let is_inside_ascii =
+        |at: usize| run.get(at.wrapping_sub(1)..).is_some_and(|rest| rest.len() > 1 && rest[..2].is_ascii());
+    let breaks: Vec<usize> = breaks.filter(|at| !is_inside_ascii(*at)).collect();
+    let all = breaks.windows(2).map(|pair| pair[0]..pair[1]);
+    all.filter(|range| text[range.clone()].chars().any(char::is_alphanumeric)).collect()
 }
 
 /// The length of the word at the start of a text. A backslash makes a separator a part of the word.
@@ -206,10 +237,13 @@ mod tests {
     #[test]
     fn text_is_split_folded_and_stemmed() {
         let text = "The Éclair\\-shop, snake_case\nand a\\b 1.5 \\".as_bytes();
-        let words: Vec<_> = tokens(text, &StopWords::English).map(|token| token.word.into_owned()).collect();
+        let words: Vec<_> =
+            tokens(text, &StopWords::English, Language::default()).map(|token| token.word.into_owned()).collect();
         assert_eq!(words, ["éclair-shop", "snake_case", "b", "1", "5"].map(str::as_bytes));
-        assert!(DEFAULT_STOP_WORDS.is_sorted());
-        (0..LANGUAGES.len()).for_each(|at| assert!(!Language(at).stem("αντιθετε".as_bytes()).is_empty()));
+        assert!(
+            DEFAULT_STOP_WORDS.is_sorted() && DEFAULT_STOP_WORDS.iter().all(|word| word.len() <= STOP_WORD_BYTES_MAX)
+        );
+        (0..LANGUAGES.len() as u8).for_each(|at| assert!(!Language(at).stem("αντιθετε".as_bytes()).is_empty()));
         assert_eq!(Language::default().indexed_stem(b"running").as_deref(), Some(&b"run"[..]));
         assert_eq!(Language::parse(b"German").unwrap().stem("häuser".as_bytes()), &b"haus"[..]);
         assert_eq!(lowercase("ΟΔΟΣ".as_bytes()), lowercase("οδος".as_bytes()));
@@ -219,6 +253,19 @@ mod tests {
         assert_eq!([b"jon".as_slice(), b"john"].map(phonetic_code), [Some("JN".to_owned()), Some("JN".to_owned())]);
         let russian = Language::parse(b"russian").unwrap();
         assert_eq!(russian.stem("зелёный".as_bytes()), russian.stem("зеленый".as_bytes()));
+    }
+
+    #[test]
+    fn chinese_is_split_into_words() {
+        let (text, chinese) = ("我们喜欢Rust\\-2，数据 the 。".as_bytes(), Language::parse(b"chinese").unwrap());
+        let words: Vec<_> = tokens(text, &StopWords::English, chinese).map(|token| token.word.into_owned()).collect();
+        assert_eq!(words, ["我们", "喜欢", "rust-2", "数据"].map(str::as_bytes));
+        let mut random = keyspace::Random::new(1);
+        let letters: Vec<char> = "我们数据库カタひらก่าລខ្မ한é\u{200d}\u{301}😀🇩，a1_\\. ".chars().collect();
+        for _ in 0..3000 {
+            let text: String = (0..random.below(12)).map(|_| letters[random.below(letters.len())]).collect();
+            assert!(tokens(text.as_bytes(), StopWords::NONE, chinese).all(|token| !token.word.is_empty()));
+        }
     }
 
     /// A panic while a key is indexed would end every replica.
@@ -242,7 +289,7 @@ mod tests {
         for letters in alphabets.map(|alphabet| alphabet.chars().collect::<Vec<_>>()) {
             for _ in 0..1500 {
                 let word: String = (0..=random.below(9)).map(|_| letters[random.below(letters.len())]).collect();
-                (0..LANGUAGES.len()).for_each(|at| assert!(!Language(at).stem(word.as_bytes()).is_empty()));
+                (0..LANGUAGES.len() as u8).for_each(|at| assert!(!Language(at).stem(word.as_bytes()).is_empty()));
                 assert!(phonetic_code(word.as_bytes()).is_none_or(|code| code.len() <= 4));
             }
         }

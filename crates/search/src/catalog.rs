@@ -2,6 +2,7 @@
 //! replaced as a whole.
 
 mod comparison;
+mod settings;
 mod words;
 
 use std::collections::BTreeMap;
@@ -10,10 +11,11 @@ use std::sync::Arc;
 use module_api::{Args, Error, Outcome};
 use resp::{ArgumentRanges, Arguments, Reply, parse_stored, write_command};
 
+pub(crate) use self::settings::{DEFAULT_DIALECT, FIXED_SETTINGS};
 pub(crate) use self::words::{Synonyms, WordLists, WordSet};
 use crate::arguments::keyword;
 use crate::definition::Definition;
-use crate::error::{no_index, over_limit, unknown_argument, unsupported};
+use crate::error::{no_index, over_limit, unknown_argument};
 
 const INDEXES_MAX: usize = 4096;
 const ALIASES_MAX: usize = 4 * INDEXES_MAX;
@@ -34,6 +36,8 @@ pub struct Catalog {
     /// By the name of the index.
     synonyms: Arc<BTreeMap<Vec<u8>, Arc<Synonyms>>>,
     pub(crate) dictionaries: Arc<WordLists>,
+    /// DEFAULT_DIALECT, unless it is 1.
+    dialect: Option<u8>,
 }
 
 /// What a command does to the catalog.
@@ -50,6 +54,7 @@ enum Change {
     AddSynonyms,
     AddWords,
     DeleteWords,
+    Configure,
 }
 
 impl Change {
@@ -74,6 +79,7 @@ impl Change {
             "SYNUPDATE" => (Self::AddSynonyms, false),
             "DICTADD" => (Self::AddWords, false),
             "DICTDEL" => (Self::DeleteWords, false),
+            "CONFIG" => (Self::Configure, false),
             _ => return None,
         })
     }
@@ -117,20 +123,22 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Whether there is no index and no dictionary.
+    /// Whether there is no index, no dictionary and no setting.
     pub fn is_empty(&self) -> bool {
-        self.definitions.is_empty() && self.dictionaries.is_empty()
+        self.definitions.is_empty() && self.dictionaries.is_empty() && self.dialect.is_none()
     }
 
     /// Whether version 0.3.0 can load this catalog.
     pub fn is_known_to_0_3(&self) -> bool {
-        self.synonyms.is_empty() && self.dictionaries.is_empty() && self.definitions().all(|one| one.is_known_to_0_3())
+        self.synonyms.is_empty()
+            && self.without_indexes().is_empty()
+            && self.definitions().all(|one| one.is_known_to_0_3())
     }
 
-    /// The catalog with only the dictionaries.
+    /// The catalog with only the dictionaries and the settings.
     #[must_use]
     pub fn without_indexes(&self) -> Self {
-        Self { dictionaries: Arc::clone(&self.dictionaries), ..Self::default() }
+        Self { dictionaries: Arc::clone(&self.dictionaries), dialect: self.dialect, ..Self::default() }
     }
 
     /// The names of the indexes, in ascending order.
@@ -166,6 +174,10 @@ impl Catalog {
         }
         commands.extend(earlier.dictionaries.without(&self.dictionaries).commands(&[b"FT.DICTDEL"], &[]));
         commands.extend(self.dictionaries.without(&earlier.dictionaries).commands(&[b"FT.DICTADD"], &[]));
+        if self.dialect != earlier.dialect {
+            let dialect = self.default_dialect().to_string();
+            commands.push(encode([b"FT.CONFIG", b"SET", DEFAULT_DIALECT.as_bytes(), dialect.as_bytes()]));
+        }
         commands
     }
 
@@ -201,7 +213,7 @@ impl Catalog {
     /// The names or aliases of the existing indexes that a command would change.
     pub fn changed_names(command: Arguments<'_>) -> impl Iterator<Item = &[u8]> {
         let count = match Change::of(command.name()) {
-            None | Some((Change::Create | Change::AddWords | Change::DeleteWords, _)) => 0,
+            None | Some((Change::Create | Change::AddWords | Change::DeleteWords | Change::Configure, _)) => 0,
             Some((Change::AddAlias | Change::UpdateAlias, _)) => 2,
             Some(_) => 1,
         };
@@ -236,6 +248,11 @@ impl Catalog {
                 None if !may_repeat => Err("Alias does not exist".into()),
                 _ => Ok(()),
             },
+            Change::Configure if keyword(name) != "SET" => Err(unknown_argument(name)),
+            Change::Configure => {
+                self.dialect = settings::parse_change(&mut args)?.or(self.dialect).filter(|dialect| *dialect != 1);
+                Ok(())
+            }
             Change::AddSynonyms => self.add_synonyms(name, &mut args),
             Change::AddWords => {
                 Arc::make_mut(&mut self.dictionaries).add(name, args.drain());
@@ -261,16 +278,14 @@ impl Catalog {
     fn define<'a>(&mut self, words: impl Iterator<Item = &'a [u8]>) -> Outcome {
         let mut command = Vec::new();
         write_command(&mut command, words.collect::<Vec<_>>());
-        let definition = Definition::parse(command)?;
+        let definition = Definition::parse(&command)?;
         Arc::make_mut(&mut self.definitions).insert(definition.name.clone(), Arc::new(definition));
         Ok(())
     }
 
     fn alter(&mut self, name: &[u8], args: &mut Args<'_>, may_repeat: bool) -> Outcome {
         let old = Arc::clone(self.get(name)?);
-        if args.keyword("SKIPINITIALSCAN") {
-            return Err(unsupported("the option SKIPINITIALSCAN of FT.ALTER"));
-        }
+        args.keyword("SKIPINITIALSCAN");
         args.keyword("SCHEMA").then_some(()).ok_or("ALTER must be followed by SCHEMA")?;
         args.keyword("ADD").then_some(()).ok_or("Unknown action passed to ALTER SCHEMA")?;
         let mut first = args.clone();
@@ -311,6 +326,11 @@ impl Catalog {
         }
         Arc::make_mut(&mut self.aliases).insert(alias.to_vec(), name.to_vec());
         Ok(())
+    }
+
+    /// The dialect of a query that names none.
+    pub(crate) fn default_dialect(&self) -> usize {
+        self.dialect.map_or(1, usize::from)
     }
 
     /// The index with this name or alias.
@@ -373,6 +393,7 @@ mod tests {
             of(&[CREATE, "FT.SYNUPDATE i g SKIPINITIALSCAN skipinitialscan", "FT.SYNUPDATE i h car"]),
             of(&[CREATE, "FT.SYNUPDATE i g car auto", "FT.ALTER i SCHEMA ADD n NUMERIC", "FT.DICTADD d a b"]),
             of(&["FT.DICTADD d b c", "FT.DICTADD e a"]),
+            of(&["FT.CONFIG SET DEFAULT_DIALECT 2"]),
         ];
         for (at, from) in all.iter().enumerate() {
             assert_eq!(Catalog::load(&from.commands()).unwrap().commands(), from.commands());
@@ -388,7 +409,10 @@ mod tests {
 
     #[test]
     fn what_the_previous_release_cannot_load_is_known() {
-        assert!(of(&["FT.CREATE i ON JSON NOHL LANGUAGE turkish SCHEMA $.a[?(@.b>1)] TEXT $c TAG"]).is_known_to_0_3());
+        assert!(
+            of(&["FT.CREATE i ON JSON NOHL SKIPINITIALSCAN LANGUAGE turkish SCHEMA $.a[?(@.b>1)] TEXT $c TAG"])
+                .is_known_to_0_3()
+        );
         for line in [
             "FT.CREATE i LANGUAGE greek SCHEMA t TEXT",
             "FT.CREATE i NOFIELDS SCHEMA t TEXT",
@@ -397,7 +421,10 @@ mod tests {
             "FT.CREATE i SCHEMA v VECTOR SVS-VAMANA 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2",
             "FT.CREATE i ON JSON SCHEMA $.a[::-1] TEXT",
             "FT.CREATE i ON JSON SCORE_FIELD $.größe SCHEMA $.a TEXT",
+            "FT.CREATE i SCHEMA s GEOSHAPE",
+            "FT.CREATE i LANGUAGE chinese SCHEMA t TEXT",
             "FT.DICTADD d word",
+            "FT.CONFIG SET DEFAULT_DIALECT 2",
         ] {
             assert!(!of(&[line]).is_known_to_0_3(), "{line}");
         }

@@ -1,6 +1,7 @@
 //! The table of the `FT.*` commands. A command that reads is a [`Query`]: each shard sends one record, its *part*.
 
 mod aggregate;
+mod config;
 mod highlight;
 mod hybrid;
 mod info;
@@ -13,11 +14,9 @@ mod search;
 mod spell_check;
 mod view;
 
-use keyspace::{Context, Keyspace};
-use module_api::{Args, Command, Handler, Keys, Outcome, Query};
-use resp::Reply;
+use module_api::{Command, Handler, Keys, Query};
 
-use crate::error::unsupported;
+use crate::suggestions::commands as suggestions;
 
 const fn row(
     name: &'static str,
@@ -63,7 +62,10 @@ pub(crate) const COMMANDS: &[Command] = &[
         "Adds an alias, or moves it to another index.",
     ),
     row("FT.ALTER", -5, Handler::IndexChange, "1.0.0", "index SCHEMA ADD field...", "Adds fields to an index."),
-    row("FT.CONFIG", -3, Handler::Read(config), "1.0.0", "GET option", "Returns the fixed settings of search."),
+    row("FT.CONFIG", -2, Handler::Container, "1.0.0", "", "Reads or changes the settings of search."),
+    row("FT.CONFIG|GET", 3, Handler::Read(config::get), "1.0.0", "option", "Returns settings of search."),
+    row("FT.CONFIG|SET", 4, Handler::IndexChange, "1.0.0", "option value", "Sets the default dialect of queries.")
+        .dangerous(),
     row(
         "FT.CREATE",
         -5,
@@ -147,6 +149,24 @@ pub(crate) const COMMANDS: &[Command] = &[
         "index query [DISTANCE distance:integer] [TERMS terms=(use=(INCLUDE|EXCLUDE) dict)] [DIALECT dialect:integer]",
         "Suggests words for those of a query that no document has.",
     ),
+    Command::new(
+        "FT.SUGADD",
+        -4,
+        Handler::Grow(suggestions::add),
+        "1.0.0",
+        "key string score:double [INCR] [PAYLOAD payload]",
+        "Adds a suggestion for auto-completion.",
+    ),
+    Command::new("FT.SUGDEL", 3, Handler::Write(suggestions::delete), "1.0.0", "key string", "Deletes a suggestion."),
+    Command::new(
+        "FT.SUGGET",
+        -3,
+        Handler::Read(suggestions::get),
+        "1.0.0",
+        "key prefix [FUZZY] [WITHSCORES] [WITHPAYLOADS] [MAX count:integer]",
+        "Returns the best suggestions for a prefix.",
+    ),
+    Command::new("FT.SUGLEN", 2, Handler::Read(suggestions::len), "1.0.0", "key", "Counts suggestions.").fast(),
     query("FT.SYNDUMP", -2, &inspect::SYNONYMS, "1.2.0", "index", "Returns the synonyms of an index."),
     row(
         "FT.SYNUPDATE",
@@ -158,41 +178,3 @@ pub(crate) const COMMANDS: &[Command] = &[
     ),
     query("FT.TAGVALS", -3, &inspect::TAG_VALUES, "1.0.0", "index field", "Returns the distinct tags of a field."),
 ];
-
-/// The settings of Redis that have a fixed value here.
-const SETTINGS: [(&str, &str); 9] = [
-    ("DEFAULT_DIALECT", "1"),
-    ("DEFAULT_SCORER", "BM25STD"),
-    ("MAXAGGREGATERESULTS", "unlimited"),
-    ("MAXPREFIXEXPANSIONS", "100000"),
-    ("MAXSEARCHRESULTS", "1000000"),
-    ("MINPREFIX", "1"),
-    ("MINSTEMLEN", "4"),
-    ("MULTI_TEXT_SLOP", "100"),
-    ("ON_TIMEOUT", "fail"),
-];
-
-/// FT.CONFIG GET. SET succeeds only if it changes nothing.
-fn config(_: &Keyspace, args: &mut Args<'_>, _: &Context, reply: &mut Reply) -> Outcome {
-    let (is_get, is_set, name) = (args.keyword("GET"), args.keyword("SET"), args.text()?);
-    let found: Vec<_> = SETTINGS.iter().filter(|(known, _)| name == "*" || name.eq_ignore_ascii_case(known)).collect();
-    match found[..] {
-        _ if is_get => args.end()?,
-        [(_, value)] if is_set && args.keyword(value) => return args.end().map(|()| reply.ok()),
-        _ => return Err(unsupported("changing a setting with FT.CONFIG")),
-    }
-    let is_resp3 = reply.protocol() == resp::Protocol::Resp3;
-    if is_resp3 {
-        reply.map(found.len())
-    } else {
-        reply.array(found.len())
-    }
-    for (name, value) in found {
-        if !is_resp3 {
-            reply.array(2);
-        }
-        reply.simple(name);
-        reply.bulk(value);
-    }
-    Ok(())
-}

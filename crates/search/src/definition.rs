@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use aggregation::Expression;
 use json::JsonPath;
 use module_api::{Args, Error, Outcome};
-use resp::{ArgumentRanges, parse_stored};
+use resp::{ArgumentRanges, parse_stored, write_command};
 
 pub(crate) use self::field::{Field, FieldKind, Location};
 use crate::analysis::{Language, StopWords, lowercase};
@@ -23,8 +23,9 @@ const TEXT_FIELDS_MAX: usize = FieldMask::BITS as usize;
 const PREFIXES_MAX: usize = 1024;
 const STOP_WORDS_MAX: usize = 16 << 10;
 
-/// The options without a value that FT.INFO shows. Version 0.3.0 refuses the first three.
+/// The options without a value that FT.INFO shows.
 const FLAGS: [&str; 5] = ["NOFREQS", "NOFIELDS", "NOOFFSETS", "NOHL", "MAXTEXTFIELDS"];
+const FLAGS_OF_0_3: [&str; 2] = ["NOHL", "MAXTEXTFIELDS"];
 
 /// A set of TEXT fields, by their numbers among the TEXT fields.
 pub(crate) type FieldMask = u128;
@@ -76,27 +77,33 @@ pub(crate) struct KeyFilter {
 
 impl Definition {
     /// Parses FT.CREATE, given as a RESP array.
-    pub(crate) fn parse(command: Vec<u8>) -> Outcome<Self> {
+    pub(crate) fn parse(command: &[u8]) -> Outcome<Self> {
         if command.len() > DEFINITION_BYTES_MAX {
             return Err(over_limit("The definition of an index is limited to 1 MiB"));
         }
         let mut ranges = ArgumentRanges::default();
-        let arguments = parse_stored(&command, &mut ranges).map_err(Error::err)?;
+        let arguments = parse_stored(command, &mut ranges).map_err(Error::err)?;
         let mut args = Args::new(arguments, 1);
         let mut definition = Self { name: args.bytes()?.to_vec(), score: 1.0, ..Self::default() };
-        definition.parse_options(&mut args)?;
+        let skipped = definition.parse_options(&mut args)?;
         if args.is_empty() {
             return Err(bad_arguments("Fields arguments are missing"));
         }
         while !args.is_empty() {
-            definition.add(Field::parse(&mut args, definition.key_type, definition.text_weights.len())?)?;
+            let field = Field::parse(&mut args, definition.key_type, definition.text_weights.len())?;
+            definition.add(Field { words_end: arguments.len() - skipped.len() - args.remaining(), ..field })?;
         }
+        // An index always has all its keys. A Redis that gets the definition must not skip them either.
+        let words = arguments.iter().enumerate().filter(|(at, _)| !skipped.contains(&(arguments.len() - at)));
+        let mut command = Vec::new();
+        write_command(&mut command, words.map(|(_, word)| word).collect::<Vec<_>>());
         Ok(Self { fingerprint: keyspace::murmur64(&command, 0), command, ..definition })
     }
 
-    fn parse_options(&mut self, args: &mut Args<'_>) -> Outcome {
+    /// Returns where SKIPINITIALSCAN stands, counted from the end of the command.
+    fn parse_options(&mut self, args: &mut Args<'_>) -> Outcome<BTreeSet<usize>> {
         let [mut language_field, mut score_field, mut payload_field] = [None; 3];
-        let mut flags = BTreeSet::new();
+        let (mut flags, mut skipped) = (BTreeSet::new(), BTreeSet::new());
         loop {
             let word = args.bytes().map_err(|_| bad_arguments("No schema found"))?;
             match keyword(word).as_str() {
@@ -123,9 +130,8 @@ impl Definition {
                 "NOOFFSETS" => flags.extend(["NOOFFSETS", "NOHL"].map(String::from)),
                 flag if FLAGS.contains(&flag) => drop(flags.insert(flag.to_owned())),
                 "ASYNC" | "NOSCOREIDX" => (),
-                option @ ("TEMPORARY" | "SKIPINITIALSCAN") => {
-                    return Err(unsupported(format!("the option {option} of FT.CREATE")));
-                }
+                "SKIPINITIALSCAN" => _ = skipped.insert(args.remaining() + 1),
+                "TEMPORARY" => return Err(unsupported("the option TEMPORARY of FT.CREATE")),
                 _ => return Err(unknown_argument(word)),
             }
         }
@@ -136,7 +142,7 @@ impl Definition {
         if self.prefixes.is_empty() {
             self.prefixes.push(Vec::new());
         }
-        Ok(())
+        Ok(skipped)
     }
 
     fn add(&mut self, field: Field) -> Outcome {
@@ -165,9 +171,22 @@ impl Definition {
         let mut paths = locations.map(|location| &location.text).chain(filtered);
         self.language.is_known_to_0_3()
             && self.payload_field.is_none()
-            && !self.options.iter().any(|option| FLAGS[..3].contains(option))
-            && self.fields.iter().all(|field| !field.is_phonetic && !field.is_vamana)
+            && self.options.iter().all(|option| FLAGS_OF_0_3.contains(option))
+            && self.fields.iter().all(Field::is_known_to_0_3)
             && (self.key_type == KeyType::Hash || paths.all(|path| JsonPath::is_known_to_0_3(path)))
+    }
+
+    /// Whether this definition only adds fields to an earlier one, which leave the result of FILTER as it is.
+    pub(crate) fn extends(&self, earlier: &Self) -> bool {
+        let words = |command: &[u8]| command.iter().position(|byte| *byte == b'\n').unwrap_or(0);
+        let is_filtered = |field: &Field| {
+            self.filter.as_ref().is_some_and(|filter| filter.expression.properties().contains(&field.name))
+        };
+        let (kept, added) = self.fields.split_at(earlier.fields.len().min(self.fields.len()));
+        self.command[words(&self.command)..].starts_with(&earlier.command[words(&earlier.command)..])
+            && kept.last().map(|field| field.words_end) == earlier.fields.last().map(|field| field.words_end)
+            && !added.is_empty()
+            && !added.iter().any(is_filtered)
     }
 
     /// The field with this name, and its position in the schema.

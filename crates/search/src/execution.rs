@@ -17,11 +17,12 @@ use std::collections::BTreeSet;
 
 use aggregation::Value;
 use keyspace::Context;
-use module_api::{Budget, Outcome, Scope};
+use module_api::{Budget, Error, Outcome, Scope};
 use roaring::RoaringBitmap;
 
 use self::matching::Match;
 pub(crate) use self::scoring::{Scorer, Scoring};
+use crate::analysis::Language;
 use crate::index::text::TermId;
 use crate::index::{DocumentId, Index};
 use crate::query::{Clause, Expanders, Node, Proximity, Query, VectorQuery};
@@ -46,6 +47,18 @@ pub(crate) struct Searcher<'a> {
     pub(crate) proximity: Proximity,
     /// Whether a matching tag raises the score. In FT.HYBRID it does not.
     pub(crate) scores_tags: bool,
+    /// Decides how HIGHLIGHT splits a text.
+    pub(crate) language: Language,
+    pub(crate) incomplete: Option<Incomplete<'a>>,
+}
+
+/// The fields that FT.ALTER has added, while their scan runs.
+#[derive(Clone, Copy)]
+pub(crate) struct Incomplete<'a> {
+    /// The position of the first one in the schema.
+    pub(crate) first: usize,
+    /// The error of a query that needs one.
+    pub(crate) error: &'a dyn Fn() -> Error,
 }
 
 /// A document of a result.
@@ -81,10 +94,18 @@ impl<'a> Searcher<'a> {
             payload: &[],
             proximity: Proximity::default(),
             scores_tags: true,
+            language: index.definition.language,
+            incomplete: None,
         }
     }
 
+    /// Fails if `reads` says that the query needs a field from the given position on, and these are incomplete.
+    pub(crate) fn check_complete(self, reads: impl FnOnce(usize) -> bool) -> Outcome {
+        self.incomplete.filter(|fields| reads(fields.first)).map_or(Ok(()), |fields| Err((fields.error)()))
+    }
+
     pub(crate) fn run(self, query: &'a Query) -> Outcome<Found<'a>> {
+        self.check_complete(|first| query.nearest.as_ref().is_some_and(|(_, vectors)| vectors.field >= first))?;
         let root = self.evaluate(&query.filter, None)?;
         let mut hits = Vec::new();
         if let Some((count, vectors)) = &query.nearest {

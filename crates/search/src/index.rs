@@ -4,7 +4,7 @@
 //! ids        key -> id
 //! documents  id -> key, value, occurrences of terms
 //! text       term -> ids                      for all TEXT fields
-//! fields     tag, number, position, vector -> ids      one for each field
+//! fields     tag, number, position, shape, vector -> ids    one for each field
 //! ```
 //!
 //! Every part is copy-on-write, so a clone is a snapshot for a long query.
@@ -15,9 +15,11 @@ mod kept_memory;
 mod numeric;
 mod peak_memory;
 mod postings;
+mod shapes;
 mod slab;
 mod tag;
 pub(crate) mod text;
+pub(crate) mod usage;
 
 use std::sync::Arc;
 
@@ -36,6 +38,7 @@ pub(crate) use self::postings::Postings;
 use self::slab::Slab;
 pub(crate) use self::tag::normalized;
 use self::text::{Occurrence, TextIndex, Words};
+use self::usage::Usage;
 use crate::definition::{Definition, FieldKind};
 use crate::source::{Source, Unfit};
 
@@ -73,6 +76,7 @@ pub(crate) struct Index {
     waiting: OrderedMap<Arc<[u8]>, usize>,
     /// The memory of the keys, and of the values that the keyspace does not share.
     document_bytes: usize,
+    pub(crate) usage: Arc<Usage>,
 }
 
 impl Index {
@@ -89,7 +93,22 @@ impl Index {
             failures: OrderedMap::default(),
             waiting: OrderedMap::default(),
             document_bytes: 0,
+            usage: Arc::default(),
         }
+    }
+
+    /// Takes a definition that [extends](Definition::extends) the present one. A document gets the new fields with its
+    /// next update.
+    pub(crate) fn extend(&mut self, definition: Arc<Definition>) {
+        self.fields.extend(definition.fields[self.fields.len()..].iter().map(FieldIndex::new));
+        // The scan meets the keys that have failed again.
+        self.failures = OrderedMap::default();
+        self.definition = definition;
+    }
+
+    /// Whether the index has this key with all fields.
+    pub(crate) fn has_all_of(&self, key: &[u8]) -> bool {
+        self.id_of(key).is_some_and(|id| usize::from(self.document(id).field_count) == self.fields.len())
     }
 
     #[inline]
@@ -173,7 +192,8 @@ impl Index {
         let occurrences = match &old {
             Some(old) if !change.has_new_text => old.occurrences.clone(),
             _ => {
-                let words = Words::of(&definition, &content.values).map_err(|why| (first_text, why))?;
+                let words =
+                    Words::of(&definition, &content.values, content.language).map_err(|why| (first_text, why))?;
                 old.iter().for_each(|old| self.text.remove(id, &old.occurrences));
                 self.text.insert(id, &definition, &words, content.language)
             }
@@ -189,6 +209,7 @@ impl Index {
             occurrences,
             score: content.score,
             slot: Slot::of_key(key),
+            field_count: u16::try_from(definition.fields.len()).expect("the fields are limited"),
         };
         match &old {
             Some(old) => self.unregister(id, old),
@@ -196,11 +217,6 @@ impl Index {
         }
         self.register(id, &document);
         self.documents.put(id, document);
-        // The document stays in the index, where its exact words find it.
-        if let Some(name) = content.missing_language.filter(|_| is_text(&first_text)) {
-            let why = format!("the language {name} is not supported: indexed as {}", content.language.name());
-            self.record_failure(first_text, why.into(), key, stored.revision);
-        }
         Ok(())
     }
 
@@ -275,6 +291,12 @@ impl Index {
         self.documents.capacity()
     }
 
+    /// The memory of the documents that the index has now. The tables keep the room of deleted ones for later ones.
+    pub(crate) fn used_bytes(&self) -> usize {
+        let of_fields = self.fields.iter().map(|field| field.spare_bytes(self.documents.free_count()));
+        self.memory().total() - self.documents.spare_bytes() - self.text.spare_bytes() - of_fields.sum::<usize>()
+    }
+
     pub(crate) fn memory(&self) -> Memory {
         let bytes_of = |is_vector| {
             let fields = self.fields.iter().filter(|field| field.vectors().is_some() == is_vector);
@@ -321,7 +343,7 @@ fn content_of<'a>(
 ) -> Result<Option<Content<'a>>, (usize, Unfit)> {
     match Source::of(&stored.value, definition.key_type, context) {
         Some(source) if !source.is_empty() && passes_filter(definition, key, source)? => {
-            Content::read(definition, source).map(Some)
+            Content::read(definition, source, definition.fields.len()).map(Some)
         }
         _ => Ok(None),
     }
@@ -329,7 +351,8 @@ fn content_of<'a>(
 
 /// `then` has the time at which the document was indexed.
 fn indexed_content<'a>(definition: &'a Definition, document: &'a Document, then: &'a Context) -> Content<'a> {
-    Content::read(definition, document.source(definition, then)).expect("the value was read before")
+    Content::read(definition, document.source(definition, then), document.field_count.into())
+        .expect("the value was read before")
 }
 
 fn own_bytes(document: &Document) -> usize {

@@ -2,7 +2,8 @@
 //!
 //! Apply indexes each write at once. The rest is background work, in short steps between log entries:
 //!
-//! 1. A new index scans the keyspace. It follows all writes meanwhile, so it is complete when the scan ends.
+//! 1. A new index scans the keyspace. It follows all writes meanwhile, so it is complete when the scan ends. After
+//!    FT.ALTER the scan adds only the new fields, and the others answer queries meanwhile.
 //! 2. The documents of slots that have migrated away are removed.
 //! 3. Vectors are linked into their HNSW graph, or unlinked. A query searches the waiting vectors exactly.
 //! 4. Keys for which the node had no memory are indexed, once it has.
@@ -37,6 +38,8 @@ pub(crate) struct Build {
     pub(crate) scanned_count: usize,
     /// The size of the values that the scan has indexed.
     indexed_bytes: usize,
+    /// How many of the first fields an earlier scan has completed.
+    pub(crate) complete_field_count: usize,
 }
 
 /// An index, and its scan unless the index is complete.
@@ -92,10 +95,18 @@ pub fn define_indexes(keyspace: &mut Keyspace, catalog: &Catalog) -> Option<Garb
         Indexes { catalog: catalog.clone(), prefixes: Prefixes::of(catalog).into(), ..Indexes::default() };
     for definition in catalog.definitions() {
         let name = &definition.name[..];
-        let is_same = old.entries.get(name).is_some_and(|old| old.index.definition.command == definition.command);
-        let kept = is_same.then(|| old.entries.remove(name)).flatten();
-        let new = || Entry::new(Index::new(Arc::clone(definition)), keyspace, catalog, &mut room_bytes);
-        indexes.entries.insert(name.into(), kept.unwrap_or_else(new));
+        let known = old.entries.get(name).map(|old| &old.index.definition);
+        let entry = match known {
+            Some(known) if known.command == definition.command => old.entries.remove(name).expect("it was found"),
+            Some(known) if definition.extends(known) => {
+                let Entry { mut index, build } = Arc::unwrap_or_clone(old.entries.remove(name).expect("it was found"));
+                let complete_count = build.map_or(index.fields.len(), |build| build.complete_field_count);
+                index.extend(Arc::clone(definition));
+                Entry::new(index, complete_count, keyspace, catalog, &mut room_bytes)
+            }
+            _ => Entry::new(Index::new(Arc::clone(definition)), 0, keyspace, catalog, &mut room_bytes),
+        };
+        indexes.entries.insert(name.into(), entry);
     }
     keyspace.set_index_room(room_bytes);
     indexes.find_busy();
@@ -108,6 +119,12 @@ pub fn define_indexes(keyspace: &mut Keyspace, catalog: &Catalog) -> Option<Garb
 /// The indexes of a keyspace take at most this many bytes for each byte of a write; 0 if there are none.
 pub fn indexing_factor(keyspace: &Keyspace) -> usize {
     keyspace.indexes::<Indexes>().map_or(0, |indexes| indexes.prefixes.factor_max)
+}
+
+/// An estimate of the memory that the indexes use for the keys of a keyspace.
+pub fn index_bytes(keyspace: &Keyspace) -> usize {
+    let entries = keyspace.indexes::<Indexes>().into_iter().flat_map(|indexes| indexes.entries.values());
+    entries.map(|entry| entry.index.used_bytes()).sum()
 }
 
 /// Figures about the indexes of a keyspace.
@@ -197,9 +214,15 @@ impl Entry {
             || vectors.any(|vectors| vectors.has_work())
     }
 
-    fn new(index: Index, keyspace: &Keyspace, catalog: &Catalog, room_bytes: &mut usize) -> Arc<Self> {
-        let mut entry =
-            Self { index, build: Some(Build { next: ScanPosition::START, scanned_count: 0, indexed_bytes: 0 }) };
+    fn new(
+        index: Index,
+        complete_field_count: usize,
+        keyspace: &Keyspace,
+        catalog: &Catalog,
+        room_bytes: &mut usize,
+    ) -> Arc<Self> {
+        let build = Build { next: ScanPosition::START, scanned_count: 0, indexed_bytes: 0, complete_field_count };
+        let mut entry = Self { index, build: Some(build) };
         if keyspace.count_to_index() * catalog.names().len() <= FIRST_STEPS * STEP_KEYS {
             for _ in 0..FIRST_STEPS {
                 // Without memory the index stays incomplete, so further steps would only hold up the shard.
@@ -213,7 +236,7 @@ impl Entry {
 
     /// Indexes the next few keys.
     fn scan(&mut self, keyspace: &Keyspace, room_bytes: &mut usize) {
-        let Some(Build { next, mut scanned_count, indexed_bytes }) = self.build else { return };
+        let Some(build @ Build { next, mut scanned_count, indexed_bytes, .. }) = self.build else { return };
         let ((keys, mut next), mut bytes) = (keyspace.scan_to_index(next, STEP_KEYS), 0);
         for same in keys.chunk_by(|one, other| one.0 == other.0) {
             if bytes >= STEP_BYTES {
@@ -222,14 +245,14 @@ impl Entry {
             }
             scanned_count += same.len();
             for (_, key) in same {
-                if self.index.definition.has_prefix_of(key) && self.index.id_of(key).is_none() {
+                if self.index.definition.has_prefix_of(key) && !self.index.has_all_of(key) {
                     let stored = keyspace.key_to_index(key);
                     bytes += stored.as_ref().map_or(0, |stored| stored.value.allocated_bytes());
                     self.index.update(key, stored.as_ref(), keyspace.clock_ms(), room_bytes);
                 }
             }
         }
-        self.build = next.map(|next| Build { next, scanned_count, indexed_bytes: indexed_bytes + bytes });
+        self.build = next.map(|next| Build { next, scanned_count, indexed_bytes: indexed_bytes + bytes, ..build });
     }
 }
 
@@ -256,7 +279,7 @@ impl SecondaryIndexes for Indexes {
             let old = self.entries.clone();
             for entry in self.entries.values_mut() {
                 *entry =
-                    Entry::new(Index::new(Arc::clone(&entry.index.definition)), keyspace, &self.catalog, room_bytes);
+                    Entry::new(Index::new(Arc::clone(&entry.index.definition)), 0, keyspace, &self.catalog, room_bytes);
             }
             self.find_busy();
             return Some(Box::new(old));

@@ -12,7 +12,8 @@
 //!
 //! Invariants:
 //!
-//! * A complete index reflects the keyspace after every command. An index that is being built answers no query.
+//! * A complete index reflects the keyspace after every command. An index that is being built answers no query,
+//!   and a field that is being added none that needs it.
 //! * No write depends on an index. Graphs and scores may differ between replicas.
 //! * A query counts its work against a budget, and fails rather than return a part of its result.
 
@@ -26,19 +27,26 @@ mod execution;
 mod index;
 mod indexes;
 mod query;
+mod shape;
 mod source;
+mod suggestions;
 mod vector;
 
-use module_api::{Family, Module, Packaging, RedisGaps};
+use module_api::{DataType, Family, Module, Packaging, RedisGaps};
 
 pub use catalog::Catalog;
-pub use indexes::{IndexGrowth, IndexStats, IndexWork, define_indexes, index_stats, indexing_factor};
+pub use indexes::{IndexGrowth, IndexStats, IndexWork, define_indexes, index_bytes, index_stats, indexing_factor};
 
 /// The module.
 pub static MODULE: Module = Module {
     name: "search",
     packaging: Packaging::Module { version: 80800, library: "redisearch.so" },
-    types: &[],
+    types: &[DataType {
+        module_type: &suggestions::TYPE,
+        create: "FT.SUGADD KEY Wonder 1.5 PAYLOAD first",
+        change: "FT.SUGADD KEY wordNUMBER NUMBER",
+        read: "FT.SUGGET KEY wo WITHSCORES WITHPAYLOADS",
+    }],
     families: &[Family { title: "Search", category: "@search", commands: commands::COMMANDS }],
     redis_gaps: RedisGaps::NONE,
 };

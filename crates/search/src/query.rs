@@ -21,9 +21,10 @@ pub(crate) use self::clauses::{circle, numeric_range};
 pub(crate) use self::expanders::Expanders;
 pub(crate) use self::explain::explain;
 pub(crate) use self::parser::parse;
-use crate::analysis::StopWords;
+use crate::analysis::{Language, StopWords};
 use crate::definition::{Definition, FieldMask};
 use crate::error::bad_query;
+use crate::shape::{Relation, Shape};
 use crate::vector::Vector;
 
 /// The values of PARAMS, by name.
@@ -36,6 +37,7 @@ pub(crate) struct Grammar<'a> {
     pub(crate) dialect: usize,
     pub(crate) parameters: &'a Parameters<'a>,
     pub(crate) stop_words: &'a StopWords,
+    pub(crate) language: Language,
     /// INFIELDS.
     pub(crate) fields: FieldMask,
 }
@@ -79,6 +81,7 @@ pub(crate) enum Clause {
     Tags(usize, Vec<Pattern>),
     Numeric(usize, NumericRange),
     Geo(usize, Circle),
+    Shape(usize, Relation, Box<Shape>),
     Missing(usize),
     /// The vectors within this distance.
     VectorRange(f64, VectorQuery),
@@ -183,6 +186,28 @@ impl Node {
     /// Whether the node has no attributes.
     fn is_plain(&self) -> bool {
         self.weight == 1.0 && self.proximity.slop.is_none() && self.proximity.is_in_order.is_none()
+    }
+}
+
+impl Clause {
+    /// Whether the clause itself reads the index of the field at this position, or of a later one.
+    pub(crate) fn reads_fields_from(&self, first: usize, definition: &Definition) -> bool {
+        match self {
+            Self::Word(_, mask) | Self::Pattern(_, mask) | Self::Phrase(_, mask) => {
+                definition.fields[first..].iter().any(|field| field.is_indexed && field.mask() & mask != 0)
+            }
+            Self::Tags(at, _) | Self::Numeric(at, _) | Self::Geo(at, _) | Self::Shape(at, ..) | Self::Missing(at) => {
+                *at >= first
+            }
+            Self::VectorRange(_, query) => query.field >= first,
+            Self::Nothing
+            | Self::All
+            | Self::And(_)
+            | Self::Or(_)
+            | Self::Not(_)
+            | Self::Optional(_)
+            | Self::Keys(_) => false,
+        }
     }
 }
 

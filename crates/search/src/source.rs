@@ -1,6 +1,7 @@
 //! The value of an indexed key, and how its fields are read.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use aggregation::Value;
 use json::{JsonKind, JsonValue};
@@ -9,6 +10,7 @@ use module_api::Outcome;
 
 use crate::definition::{Field, FieldKind, KeyType, Location};
 use crate::error::shown;
+use crate::shape::{Coordinates, Shape};
 use crate::vector::{Space, Vector};
 
 /// A hash or a JSON document.
@@ -22,11 +24,14 @@ pub(crate) enum Source<'a> {
 /// The values of one field in one key. Only JSON can have several.
 #[derive(PartialEq)]
 pub(crate) enum FieldValues<'a> {
+    /// FT.ALTER has added the field, and the index has not read it yet.
+    Unread,
     Missing,
     /// Of a TEXT or TAG field.
     Texts(Vec<&'a [u8]>),
     Numbers(Vec<f64>),
     Positions(Vec<Position>),
+    Shape(Arc<Shape>),
     Vectors(Vec<Vector>),
 }
 
@@ -136,6 +141,7 @@ fn hash_values(bytes: &[u8], kind: FieldKind) -> Result<FieldValues<'_>, Unfit> 
             FieldValues::Numbers(vec![number])
         }
         FieldKind::Geo => FieldValues::Positions(vec![position(bytes)?]),
+        FieldKind::Shape(coordinates) => shape(bytes, coordinates)?,
         FieldKind::Vector { space, .. } => {
             let (size, expected) = (bytes.len(), space.blob_bytes());
             let wrong_size = || format!("Could not add vector with blob size {size} (expected size {expected})");
@@ -161,6 +167,11 @@ fn json_values<'a>(matches: &[JsonValue<'a>], kind: FieldKind) -> Result<FieldVa
         }
         FieldKind::Numeric => FieldValues::Numbers(values.map(number).collect::<Option<_>>().ok_or_else(wrong_type)?),
         FieldKind::Geo => FieldValues::Positions(values.map(|value| position(text(value)?)).collect::<Result<_, _>>()?),
+        FieldKind::Shape(coordinates) => match matches {
+            [only] if matches!(only.kind(), JsonKind::Null) => FieldValues::Missing,
+            [only] => shape(text(*only)?, coordinates)?,
+            _ => return Err("A GEOSHAPE field takes only one value".into()),
+        },
         FieldKind::Vector { space, .. } => FieldValues::Vectors(json_vectors(matches, space)?),
     })
 }
@@ -187,6 +198,11 @@ fn json_vectors(matches: &[JsonValue<'_>], space: Space) -> Result<Vec<Vector>, 
             .ok_or_else(|| format!("Invalid vector length. Expected {expected}, got {count}").into())
     };
     matches.iter().filter(|value| !matches!(value.kind(), JsonKind::Null)).map(vector).collect()
+}
+
+fn shape(text: &[u8], coordinates: Coordinates) -> Result<FieldValues<'static>, Unfit> {
+    let shape = Shape::parse(text, coordinates).map_err(|why| format!("Error indexing geoshape: {why}"))?;
+    Ok(FieldValues::Shape(shape.into()))
 }
 
 /// Parses `longitude,latitude`.

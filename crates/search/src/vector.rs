@@ -111,6 +111,16 @@ impl VectorIndex {
             }
     }
 
+    /// How many nodes of the graph wait to be unlinked.
+    pub(crate) fn removed_count(&self) -> usize {
+        self.graph.as_ref().map_or(0, |graph| graph.removed.len())
+    }
+
+    /// The memory of those nodes, and of the room for documents without a vector.
+    pub(crate) fn spare_bytes(&self) -> usize {
+        self.documents.spare_bytes() + self.graph.as_ref().map_or(0, GraphIndex::removed_bytes)
+    }
+
     /// The exact distance of the nearest vector of a document.
     pub(crate) fn distance(&self, document: u32, query: &Vector) -> Option<f64> {
         self.documents.distance(document, query)

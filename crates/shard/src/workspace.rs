@@ -257,10 +257,13 @@ impl Workspace {
     /// Frees the copies, and returns what the transaction has done.
     pub fn into_part(mut self) -> Part {
         let mut ranges = ArgumentRanges::default();
-        let mut specs = self.part.writes.iter().filter_map(|(_, write)| Some(write.parse(&mut ranges)?.0));
+        let mut may_differ = |write: &Operation| {
+            write.parse(&mut ranges).is_some_and(|(spec, arguments)| commands::may_differ_with_v2(spec, arguments))
+        };
         // The older format suffices.
-        if !specs.any(|spec| spec.origin.is_some()) {
+        if !self.part.writes.iter().any(|(_, write)| may_differ(write)) {
             self.part.semantics = Semantics::V2;
+            self.part.settings.modules = keyspace::ModuleDefaults::OF_REDIS;
         }
         self.part
     }

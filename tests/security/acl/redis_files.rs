@@ -9,7 +9,7 @@ use crate::harness::tools::Valkey;
 use crate::harness::{Client, Directory, Server, Value, wait_for};
 use crate::replication::replicaof::{SOURCE, fill};
 
-const RULES: &str = "-@all +get +ft.sugadd +graph.query -@array -cluster|flushslot";
+const RULES: &str = "-@all +get +ft.mget +graph.query -@array -cluster|flushslot";
 
 fn line_of(client: &mut Client, user: &str) -> String {
     let lines = client.run("ACL LIST").elements();
@@ -34,9 +34,9 @@ fn files_with_comments_and_foreign_rules_load_and_are_saved() {
     let mut server = Server::start(&["--aclfile", path.to_str().expect("a path of text")]);
     assert_shop(server.client());
     let mut client = server.client();
-    fill(&mut client, &["ACL SETUSER other -ft.sugdel", "ACL SAVE", "ACL DELUSER shop", "ACL LOAD"]);
+    fill(&mut client, &["ACL SETUSER other -ft.del", "ACL SAVE", "ACL DELUSER shop", "ACL LOAD"]);
     assert_shop(server.client());
-    for rules in ["+ft.sugadd +graph.query -cluster|flushslot", "-ft.sugdel"] {
+    for rules in ["+ft.mget +graph.query -cluster|flushslot", "-ft.del"] {
         let warning = format!("have no effect, because Cairn lacks their commands: {rules}");
         wait_for(&warning, || server.process().output().contains(&warning).then_some(()));
     }

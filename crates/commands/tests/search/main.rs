@@ -180,22 +180,50 @@ impl Test {
 }
 
 #[test]
-fn a_key_in_a_language_that_only_redis_has_is_indexed_and_reported() {
+fn an_altered_index_answers_all_queries_that_need_no_new_field() {
     let mut client = Client::new(Settings::new([0, 11]));
-    let mut run = |line: &str| client.call(&quoting::words(line));
-    run("FT.CREATE i LANGUAGE_FIELD language SCHEMA n NUMERIC t TEXT");
-    for (key, language) in [("a", "german"), ("b", "Chinese"), ("c", "klingon")] {
-        run(&format!("HSET {key} t word language {language}"));
+    let count = |client: &mut Client, query: &str| match client
+        .call(&["FT.SEARCH", "i", query, "LIMIT", "0", "0"].map(Vec::from))
+    {
+        Value::Array(reply) => Ok(reply[0].clone()),
+        error => Err(format!("{error:?}")),
+    };
+    let run = |client: &mut Client, line: &str| client.call(&quoting::words(line));
+    run(&mut client, "FT.CREATE i SCHEMA t TEXT n NUMERIC");
+    (0..2000).for_each(|n| _ = run(&mut client, &format!("HSET k{n} t running n {n} g red u late")));
+    client.index_steps = 0;
+    run(&mut client, "FT.ALTER i SCHEMA ADD g TAG");
+    assert_eq!(count(&mut client, "runs @n:[0 9]"), Ok(Value::Integer(10)));
+    run(&mut client, "FT.ALTER i SCHEMA ADD u TEXT");
+    for line in ["DEL k0", "HSET k1 g blue", "HSET new t runs n 5 g red"] {
+        run(&mut client, line);
     }
-    assert_eq!(elements(run("FT.SEARCH i word LIMIT 0 0")), [Value::Integer(3)]);
-    let mut info = elements(run("FT.INFO i")).into_iter();
-    info.find(|name| name.as_bytes() == Some(b"Index Errors")).unwrap();
-    let errors = elements(info.next().unwrap());
-    assert_eq!(errors[1], Value::Integer(1));
-    assert_eq!(
-        [text(&errors[3]), text(&errors[5])],
-        ["the language chinese is not supported: indexed as english", "b"]
-    );
+    assert_eq!(count(&mut client, "@n:[0 9] @t:runs"), Ok(Value::Integer(10)));
+    for query in ["@g:{red}", "-@g:{red}", "late", "@n:[0 9] @u:late"] {
+        assert!(count(&mut client, query).is_err(), "{query}");
+    }
+    client.index_steps = usize::MAX;
+    run(&mut client, "EXISTS k1");
+    for (query, expected) in [("@g:{red}", 1999), ("late", 1999), ("runs", 2000)] {
+        assert_eq!(count(&mut client, query), Ok(Value::Integer(expected)), "{query}");
+    }
+}
+
+#[test]
+fn deleted_documents_count_as_no_memory() {
+    let mut client = Client::new(Settings::new([0, 11]));
+    client.index_steps = 0;
+    let vectors = "v VECTOR HNSW 6 TYPE UINT8 DIM 4 DISTANCE_METRIC L2";
+    client.call(&quoting::words(&format!("FT.CREATE i SCHEMA t TEXT g TAG n NUMERIC s GEOSHAPE {vectors}")));
+    client.index_steps = 2;
+    for n in 1000..2000 {
+        client.call(&quoting::words(&format!("HSET k{n} t w{n}ing g t{n} n {n} s \"POINT(1 2)\" v {n}")));
+    }
+    let full_bytes = search::index_bytes(&client.keyspace);
+    client.index_steps = 0;
+    (1000..2000).for_each(|n| _ = client.call(&quoting::words(&format!("DEL k{n}"))));
+    let empty_bytes = search::index_bytes(&client.keyspace);
+    assert!(empty_bytes < full_bytes / 50, "{empty_bytes} of {full_bytes}");
 }
 
 #[test]

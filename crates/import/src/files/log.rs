@@ -248,13 +248,13 @@ mod tests {
             "INCR a",
             "INCR b",
             "EXEC",
-            "FT.SUGADD k word",
+            "FT.ADD k word",
         ];
         let bytes = log(&lines);
         for step in [1, 7, 10_000] {
             let (commands, report, open, at) = read(&bytes, step).unwrap();
             assert_eq!(commands, ["0 SET a 1", "3 PEXPIREAT a 2000", "3 INCR a", "3 INCR b"]);
-            assert_eq!((report.commands, report.unknown["FT.SUGADD"], open, at), (8, 1, None, bytes.len()));
+            assert_eq!((report.commands, report.unknown["FT.ADD"], open, at), (8, 1, None, bytes.len()));
         }
     }
 

@@ -69,8 +69,8 @@ fn a_repeated_batch_does_not_drop_the_index_that_an_alias_has_moved_to() {
 #[test]
 fn an_index_is_refused_as_a_whole() {
     for (lines, reason) in [
-        (&["FT.CREATE a SCHEMA s GEOSHAPE", "FT.ALIASADD x a", "FT.ALTER a SCHEMA ADD t TAG"][..], "GEOSHAPE"),
-        (&[CREATE, "FT.ALIASADD x a", "FT.ALTER x SCHEMA ADD p GEOSHAPE"], "GEOSHAPE"),
+        (&["FT.CREATE a SCHEMA s UNKNOWN", "FT.ALIASADD x a", "FT.ALTER a SCHEMA ADD t TAG"][..], "field type"),
+        (&[CREATE, "FT.ALIASADD x a", "FT.ALTER x SCHEMA ADD p UNKNOWN"], "field type"),
         (&["FT.CREATE a TEMPORARY 5 SCHEMA t TEXT", "_FT.SYNUPDATE a group car auto"], "TEMPORARY"),
     ] {
         let indexes = of(lines);
@@ -94,6 +94,6 @@ fn shards_must_agree_on_the_meaning_of_a_definition() {
     for other in [&["FT.CREATE a SCHEMA t TEXT NOSTEM"][..], &["FT.CREATE x SCHEMA t TEXT"]] {
         assert!(all.add_shard(&of(other)).unwrap_err().contains("different definitions"));
     }
-    all.add_shard(&of(&[CREATE, "FT.ALTER a SCHEMA ADD s GEOSHAPE"])).unwrap();
+    all.add_shard(&of(&[CREATE, "FT.ALTER a SCHEMA ADD s UNKNOWN"])).unwrap();
     assert!(all.catalog.is_empty() && all.check(false).is_err());
 }

@@ -25,6 +25,7 @@ impl Catalog {
     pub fn forget_changes(&mut self, earlier: &Self, later: &Self) {
         earlier.differences(later).for_each(|name| self.forget(name));
         self.dictionaries = self.dictionaries.without(&earlier.dictionaries.without(&later.dictionaries)).into();
+        self.dialect.take_if(|_| earlier.dialect.is_some() && earlier.dialect != later.dialect);
     }
 
     /// The indexes and aliases that `other` lacks, or defines differently.
@@ -60,6 +61,7 @@ impl Catalog {
             }
         }
         other.dictionaries.iter().for_each(|(name, words)| Arc::make_mut(&mut all.dictionaries).add(name, words));
+        all.dialect = other.dialect.or(self.dialect);
         all
     }
 
@@ -68,6 +70,7 @@ impl Catalog {
     pub fn with_new(&self, other: &Self) -> Self {
         let mut new = other.clone();
         self.conflicts(other).for_each(|name| new.forget(name));
+        new.dialect = self.dialect.or(other.dialect);
         self.with(&new)
     }
 }
@@ -76,6 +79,7 @@ impl PartialEq for Catalog {
     fn eq(&self, other: &Self) -> bool {
         self.differences(other).chain(other.differences(self)).next().is_none()
             && self.dictionaries == other.dictionaries
+            && self.dialect == other.dialect
     }
 }
 
@@ -110,10 +114,11 @@ fn rules(of: &Definition) -> impl PartialEq {
 
 fn meaning(of: &Field) -> impl PartialEq {
     let options = match of.kind {
-        FieldKind::Text { weight, .. } => (Some(weight), None, None),
-        FieldKind::Tag { separator } => (None, separator, None),
-        FieldKind::Vector { space, graph } => (None, None, Some((space, graph))),
-        FieldKind::Numeric | FieldKind::Geo => (None, None, None),
+        FieldKind::Text { weight, .. } => (Some(weight), None, None, None),
+        FieldKind::Tag { separator } => (None, separator, None, None),
+        FieldKind::Vector { space, graph } => (None, None, Some((space, graph)), None),
+        FieldKind::Shape(coordinates) => (None, None, None, Some(coordinates)),
+        FieldKind::Numeric | FieldKind::Geo => (None, None, None, None),
     };
     let storage = [of.is_sortable, of.is_unnormalized, of.is_indexed, of.has_suffix_trie, of.is_vamana];
     let matching = [of.is_case_sensitive, of.is_stemmed, of.is_phonetic, of.indexes_empty, of.indexes_missing];

@@ -125,8 +125,9 @@ impl Highlighter<'_> {
                     .is_some_and(|stem| is_term(&stem_term(&stem)))
                 || field.is_phonetic && phonetic_term(word).is_some_and(|sound| is_term(&sound))
         };
-        let words: Vec<Word> =
-            tokens(text, StopWords::NONE).map(|token| (token.range, is_match(&token.word))).collect();
+        let words: Vec<Word> = tokens(text, StopWords::NONE, self.searcher.language)
+            .map(|token| (token.range, is_match(&token.word)))
+            .collect();
         let tags = tags.unwrap_or([b"", b""]);
         Some(Value::text(match summary {
             Some(summary) => summary.of(text, &words, tags),

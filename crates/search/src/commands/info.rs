@@ -1,4 +1,5 @@
-//! FT.INFO. It has the fields of Redis in their order. Those about structures that Cairn does not have are 0.
+//! FT.INFO. It has the fields of Redis in their order. Those about structures that Cairn does not have are 0, and those
+//! that it does not measure are missing.
 
 mod schema;
 
@@ -16,6 +17,8 @@ use crate::analysis::StopWords;
 use crate::definition::{Definition, FieldKind};
 use crate::error::invalid_part;
 use crate::execution::{DOCUMENT_STEPS, Searcher};
+use crate::index::usage::DIALECT_COUNT;
+use crate::vector::VectorIndex;
 
 pub(super) const INFO: Query = Query { collect, write };
 
@@ -58,6 +61,7 @@ struct FieldState {
     last_failure: Option<Failure>,
     bytes: usize,
     waiting_count: usize,
+    removed_count: usize,
 }
 
 fn collect(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records: &mut Records<'_>) -> Outcome {
@@ -92,14 +96,18 @@ fn collect(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records:
             part.text(&last.last_key);
         }
     }
+    // Version 0.3.0 neither sends nor reads the rest.
+    index.usage.counts().into_iter().for_each(|count| part.count(count));
+    index.fields.iter().for_each(|field| part.count(field.vectors().map_or(0, VectorIndex::removed_count)));
     records.push(part.into_record())
 }
 
 fn write(_: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply: &mut Reply) -> Outcome {
     let command = PartReader::new(records.first().ok_or_else(invalid_part)?).text()?;
-    let definition = Definition::parse(command.to_vec())?;
+    let definition = Definition::parse(&command)?;
     let (mut progress, mut figures) = (1.0_f64, [0; Figure::Keys as usize + 1]);
     let mut fields = vec![FieldState::default(); definition.fields.len()];
+    let mut uses = [0; DIALECT_COUNT];
     for mut part in records.iter().map(PartReader::new) {
         part.text()?;
         progress = progress.min(part.number()?);
@@ -111,15 +119,21 @@ fn write(_: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply: &mut Re
             let last = part.list(|part| Ok((part.count()?, part.text()?, part.text()?)))?.pop();
             field.last_failure = field.last_failure.take().max(last);
         }
+        if !part.is_empty() {
+            // Every shard counts every query.
+            uses.iter_mut().try_for_each(|most| part.count().map(|count| *most = count.max(*most)))?;
+            fields.iter_mut().try_for_each(|field| part.count().map(|count| field.removed_count += count))?;
+        }
     }
     let mut pairs = schema::describe(&definition);
-    pairs.extend(sizes(|figure| figures[figure as usize]));
-    pairs.extend(activity(&definition, &fields, progress));
+    let shapes = definition.fields.iter().zip(&fields).filter(|(field, _)| matches!(field.kind, FieldKind::Shape(_)));
+    pairs.extend(sizes(|figure| figures[figure as usize], shapes.map(|(_, state)| state.bytes).sum()));
+    pairs.extend(activity(&definition, &fields, progress, uses));
     Item::Map(pairs).write(reply);
     Ok(())
 }
 
-fn sizes(figure: impl Fn(Figure) -> usize) -> Pairs {
+fn sizes(figure: impl Fn(Figure) -> usize, shape_bytes: usize) -> Pairs {
     use Figure::{Documents, Ids, Inverted, Keys, Occurrences, Offsets, Postings, Table, Terms, Vectors};
     let megabytes = |parts: &[Figure]| {
         Item::Number(parts.iter().map(|part| figure(*part) as f64).sum::<f64>() / f64::from(1 << 20))
@@ -140,7 +154,7 @@ fn sizes(figure: impl Fn(Figure) -> usize) -> Pairs {
         ("tag_overhead_sz_mb", Item::Number(0.0)),
         ("text_overhead_sz_mb", Item::Number(0.0)),
         ("total_index_memory_sz_mb", megabytes(&[Inverted, Vectors, Offsets, Table, Keys])),
-        ("geoshapes_sz_mb", Item::Number(0.0)),
+        ("geoshapes_sz_mb", Item::Number(shape_bytes as f64 / f64::from(1 << 20))),
         ("records_per_doc_avg", Item::Number(ratio(Postings, Documents))),
         ("bytes_per_record_avg", Item::Number(ratio(Inverted, Postings))),
         ("offsets_per_term_avg", Item::Number(ratio(Occurrences, Postings))),
@@ -148,9 +162,8 @@ fn sizes(figure: impl Fn(Figure) -> usize) -> Pairs {
     ]
 }
 
-fn activity(definition: &Definition, fields: &[FieldState], progress: f64) -> Pairs {
-    let zeros =
-        |names: &[&'static str], zero: fn() -> Item| Item::Map(names.iter().map(|name| (*name, zero())).collect());
+fn activity(definition: &Definition, fields: &[FieldState], progress: f64, uses: [usize; DIALECT_COUNT]) -> Pairs {
+    let dialects = ["dialect_1", "dialect_2", "dialect_3", "dialect_4"].into_iter().zip(uses);
     let collector = [
         "bytes_collected",
         "total_ms_run",
@@ -162,13 +175,11 @@ fn activity(definition: &Definition, fields: &[FieldState], progress: f64) -> Pa
     ];
     let mut pairs = vec![
         ("hash_indexing_failures", Item::Count(fields.iter().map(|field| field.failure_count).sum())),
-        ("total_indexing_time", Item::Number(0.0)),
         ("indexing", Item::Count(usize::from(progress < 1.0))),
         ("percent_indexed", Item::Number(progress)),
-        ("number_of_uses", Item::Count(0)),
+        ("number_of_uses", Item::Count(uses.iter().sum())),
         ("cleaning", Item::Count(0)),
-        ("gc_stats", zeros(&collector, || Item::Number(0.0))),
-        ("cursor_stats", zeros(&["global_idle", "global_total", "index_capacity", "index_total"], || Item::Count(0))),
+        ("gc_stats", Item::Map(collector.into_iter().map(|name| (name, Item::Number(0.0))).collect())),
     ];
     if let StopWords::Listed(words) = &definition.stop_words {
         pairs.push(("stopwords_list", Item::List(words.iter().map(|word| Item::Bulk(word[..].into())).collect())));
@@ -183,14 +194,18 @@ fn activity(definition: &Definition, fields: &[FieldState], progress: f64) -> Pa
         ];
         if let FieldKind::Vector { .. } = field.kind {
             pairs.extend(
-                [("memory", state.bytes), ("marked_deleted", 0), ("flat_buffer_size", state.waiting_count)]
-                    .map(|(name, count)| (name, Item::Count(count))),
+                [
+                    ("memory", state.bytes),
+                    ("marked_deleted", state.removed_count),
+                    ("flat_buffer_size", state.waiting_count),
+                ]
+                .map(|(name, count)| (name, Item::Count(count))),
             );
         }
         Item::Map(pairs)
     });
     pairs.extend([
-        ("dialect_stats", zeros(&["dialect_1", "dialect_2", "dialect_3", "dialect_4"], || Item::Count(0))),
+        ("dialect_stats", Item::Map(dialects.map(|(name, count)| (name, Item::Count(count.min(1)))).collect())),
         ("Index Errors", Item::Map(all_errors)),
         ("field statistics", Item::List(statistics.collect())),
     ]);

@@ -43,6 +43,7 @@ fn collect_tags(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, rec
     args.end()?;
     let part = with_searcher((keyspace, context, records), name, &QueryOptions::default(), |searcher, _| {
         let (at, _) = searcher.index.definition.field(field).ok_or("SEARCH_ATTR_BAD No such field")?;
+        searcher.check_complete(|first| at >= first)?;
         let ValueIndex::Tag(index) = &searcher.index.fields[at].values else {
             return Err("SEARCH_ATTR_BAD Not a tag field".into());
         };
@@ -119,6 +120,7 @@ fn write_synonyms(_: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply
 fn collect_lines(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records: &mut Records<'_>) -> Outcome {
     let (request, mut part) = (Request::parse(args)?, PartWriter::default());
     let definition = &find((keyspace, context, records), request.index)?.index.definition;
+    request.options.take_defaults(catalog(keyspace));
     let lines =
         explain(&request.query(definition)?, definition, request.options.expanders(definition, catalog(keyspace)));
     lines.iter().for_each(|line| part.text(line));

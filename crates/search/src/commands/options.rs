@@ -1,5 +1,7 @@
 //! The options that FT.SEARCH, FT.AGGREGATE and FT.HYBRID share. They decide which documents match, and their scores.
 
+use std::cell::Cell;
+
 use module_api::{Args, Error, Outcome};
 
 use crate::analysis::{Language, StopWords};
@@ -33,7 +35,7 @@ impl Expander {
 
 #[derive(Default)]
 pub(super) struct QueryOptions<'a> {
-    pub(super) dialect: Option<usize>,
+    pub(super) dialect: Cell<Option<usize>>,
     pub(super) parameters: Parameters<'a>,
     pub(super) is_verbatim: bool,
     expander: Expander,
@@ -55,7 +57,7 @@ impl<'a> QueryOptions<'a> {
         match keyword(word).as_str() {
             "DIALECT" => {
                 let invalid = |_| bad_arguments("DIALECT requires a non negative integer >=1 and <= 4");
-                self.dialect = Some(args.count_of("DIALECT", 1..=4).map_err(invalid)?);
+                self.dialect.set(Some(args.count_of("DIALECT", 1..=4).map_err(invalid)?));
             }
             "PARAMS" => self.parse_parameters(args)?,
             "VERBATIM" => self.is_verbatim = true,
@@ -105,8 +107,13 @@ impl<'a> QueryOptions<'a> {
         }
     }
 
+    /// Completes the options with the settings of FT.CONFIG.
+    pub(super) fn take_defaults(&self, catalog: &Catalog) {
+        self.dialect.update(|given| given.or_else(|| Some(catalog.default_dialect())));
+    }
+
     pub(super) fn dialect(&self) -> usize {
-        self.dialect.unwrap_or(1)
+        self.dialect.get().unwrap_or(1)
     }
 
     pub(super) fn expanders<'c>(&self, definition: &Definition, catalog: &'c Catalog) -> Expanders<'c> {
@@ -129,7 +136,9 @@ impl<'a> QueryOptions<'a> {
             None => FieldMask::MAX,
         };
         let stop_words = if self.keeps_stop_words { StopWords::NONE } else { &definition.stop_words };
-        let grammar = Grammar { definition, dialect: self.dialect(), parameters: &self.parameters, stop_words, fields };
+        let language = self.language.unwrap_or(definition.language);
+        let grammar =
+            Grammar { definition, language, dialect: self.dialect(), parameters: &self.parameters, stop_words, fields };
         let mut query = query::parse(text, grammar)?;
         let aliases: Vec<_> = query.vector_queries().into_iter().filter_map(|vectors| vectors.alias.as_ref()).collect();
         if aliases.iter().collect::<std::collections::BTreeSet<_>>().len() < aliases.len() {

@@ -100,6 +100,7 @@ fn measure(node: &Node, searcher: Searcher<'_>, host: &dyn QueryHost, part: &mut
         Clause::Tags(field, _) => ("TAG", name(field)),
         Clause::Numeric(field, _) => ("NUMERIC", name(field)),
         Clause::Geo(field, _) => ("GEO", name(field)),
+        Clause::Shape(field, ..) => ("GEO-SHAPE", name(field)),
         Clause::Missing(field) => ("MISSING", name(field)),
         Clause::VectorRange(_, query) => ("VECTOR", name(&query.field)),
         Clause::Keys(_) => ("ID-LIST", Vec::new()),

@@ -61,6 +61,7 @@ fn collect(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records:
     let (name, text) = (args.bytes()?, args.bytes()?);
     let request = Request::parse(&mut args.clone(), keyspace)?;
     let part = with_searcher((keyspace, context, records), name, &request.options, |searcher, _| {
+        searcher.check_complete(|_| true)?;
         let query = request.options.parse_query(text, &searcher.index.definition, Vec::new())?;
         let mut part = PartWriter::default();
         part.count(searcher.count_seen(&searcher.index.live)?);

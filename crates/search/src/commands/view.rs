@@ -9,7 +9,7 @@ use module_api::{Budget, Error, Outcome, Records};
 use super::options::QueryOptions;
 use crate::catalog::Catalog;
 use crate::error::{no_index, shown};
-use crate::execution::Searcher;
+use crate::execution::{Incomplete, Searcher};
 use crate::index::Index;
 use crate::indexes::{Entry, Indexes};
 
@@ -23,7 +23,7 @@ pub(super) fn find<'a>(
 ) -> Outcome<&'a Entry> {
     // Indexes cover database 0, as in Redis.
     let entry = Indexes::find(keyspace, name).ok().filter(|_| context.database == 0).ok_or_else(|| no_index(name))?;
-    records.definition.set(entry.index.definition.fingerprint);
+    records.definition.set(entry.index.definition.fingerprint ^ (catalog(keyspace).default_dialect() as u64 - 1));
     Ok(entry)
 }
 
@@ -43,7 +43,7 @@ pub(super) fn progress(keyspace: &Keyspace, entry: &Entry) -> f64 {
     }
 }
 
-/// Calls `run` with a complete index, and with a context for reading its documents.
+/// Calls `run` with an index that has all its documents, and with a context for reading them.
 pub(super) fn with_searcher<T>(
     (keyspace, context, records): (&Keyspace, &Context, &Records<'_>),
     name: &[u8],
@@ -51,13 +51,16 @@ pub(super) fn with_searcher<T>(
     run: impl FnOnce(Searcher<'_>, &Context) -> Outcome<T>,
 ) -> Outcome<T> {
     let entry = find((keyspace, context, records), name)?;
-    if entry.build.is_some() {
+    let being_built = || {
         records.host.await_index(options.timeout_ms);
         let (name, percent) = (shown(name), (100.0 * progress(keyspace, entry)).floor());
-        return Err(Error::new(format!(
-            "TRYAGAIN the index {name} is being built: {percent}% of the keys are indexed"
-        )));
+        Error::new(format!("TRYAGAIN the index {name} is being built: {percent}% of the keys are indexed"))
+    };
+    let incomplete = entry.build.map(|build| Incomplete { first: build.complete_field_count, error: &being_built });
+    if incomplete.is_some_and(|fields| fields.first == 0) {
+        return Err(being_built());
     }
+    options.take_defaults(catalog(keyspace));
     if let Some((key, bytes)) = entry.index.waiting_key() {
         records.host.await_index(options.timeout_ms);
         return Err(Error::new(format!(
@@ -78,9 +81,11 @@ pub(super) fn with_searcher<T>(
         expanders: options.expanders(&index.definition, catalog(keyspace)),
         payload: options.payload,
         proximity: options.proximity,
+        language: options.language.unwrap_or(index.definition.language),
+        incomplete,
         ..Searcher::new(index, records.scope, now_ms, &budget, &built_bytes)
     };
-    run(searcher, &Context::of_entry(0, now_ms, 0))
+    run(searcher, &Context::of_entry(0, now_ms, 0)).inspect(|_| index.usage.record(options.dialect()))
 }
 
 /// A private copy of an index, without the hash fields that have expired and that apply has not removed yet. `None` if

@@ -5,7 +5,8 @@ use module_api::{Args, Error, Outcome};
 
 use super::{FieldMask, KeyType};
 use crate::arguments::{OptionValues, bad_value, keyword};
-use crate::error::{bad_arguments, bad_query, shown, unsupported};
+use crate::error::{bad_arguments, bad_query, shown};
+use crate::shape::Coordinates;
 use crate::vector::{ElementType, GraphOptions, Metric, Space};
 
 const DIMENSIONS_MAX: usize = 1 << 16;
@@ -46,6 +47,7 @@ pub(crate) enum FieldKind {
     },
     Numeric,
     Geo,
+    Shape(Coordinates),
     /// A field without a graph is FLAT.
     Vector {
         space: Space,
@@ -60,6 +62,7 @@ impl FieldKind {
             Self::Tag { .. } => "TAG",
             Self::Numeric => "NUMERIC",
             Self::Geo => "GEO",
+            Self::Shape(_) => "GEOSHAPE",
             Self::Vector { .. } => "VECTOR",
         }
     }
@@ -83,6 +86,8 @@ pub(crate) struct Field {
     pub(crate) has_suffix_trie: bool,
     pub(crate) indexes_empty: bool,
     pub(crate) indexes_missing: bool,
+    /// How many words FT.CREATE has up to the end of this field.
+    pub(super) words_end: usize,
 }
 
 impl Field {
@@ -101,8 +106,12 @@ impl Field {
             "TAG" => FieldKind::Tag { separator: (key_type == KeyType::Hash).then_some(b',') },
             "NUMERIC" => FieldKind::Numeric,
             "GEO" => FieldKind::Geo,
-            "VECTOR" => parse_vector(args)?,
-            "GEOSHAPE" => return Err(unsupported("the field type GEOSHAPE")),
+            "VECTOR" => parse_vector(args, is_vamana)?,
+            "GEOSHAPE" if args.keyword("FLAT") => FieldKind::Shape(Coordinates::Flat),
+            "GEOSHAPE" => {
+                args.keyword("SPHERICAL");
+                FieldKind::Shape(Coordinates::Spherical)
+            }
             _ => return Err(bad_arguments(format!("Invalid field type for field `{quoted}`"))),
         };
         let mut field = Self {
@@ -119,6 +128,7 @@ impl Field {
             has_suffix_trie: false,
             indexes_empty: false,
             indexes_missing: false,
+            words_end: 0,
         };
         while field.parse_option(args)? {}
         let is_exact = key_type == KeyType::Json || field.is_case_sensitive || matches!(kind, FieldKind::Numeric);
@@ -133,12 +143,12 @@ impl Field {
 
     /// Returns false if the next word is no option of this field. It then begins the next field.
     fn parse_option(&mut self, args: &mut Args<'_>) -> Outcome<bool> {
-        use FieldKind::{Geo, Numeric, Tag, Text};
+        use FieldKind::{Geo, Numeric, Shape, Tag, Text};
         let mut next = args.clone();
         let Ok(word) = next.bytes() else { return Ok(false) };
         let option = keyword(word);
         // A field may have the name of an option, as `weight` often does.
-        let types = ["AS", "TEXT", "TAG", "NUMERIC", "GEO", "VECTOR"];
+        let types = ["AS", "TEXT", "TAG", "NUMERIC", "GEO", "GEOSHAPE", "VECTOR"];
         if option == "WEIGHT" && next.peek().is_some_and(|word| types.contains(&keyword(word).as_str())) {
             return Ok(false);
         }
@@ -160,14 +170,18 @@ impl Field {
             ("WITHSUFFIXTRIE", Text { .. } | Tag { .. }) => self.has_suffix_trie = true,
             ("INDEXEMPTY", Text { .. } | Tag { .. }) => self.indexes_empty = true,
             ("INDEXMISSING", _) => self.indexes_missing = true,
-            ("SORTABLE", Text { .. } | Tag { .. } | Numeric | Geo) => {
+            ("SORTABLE", Text { .. } | Tag { .. } | Numeric | Geo | Shape(_)) => {
                 (self.is_sortable, self.is_unnormalized) = (true, next.keyword("UNF"));
             }
-            ("NOINDEX", Text { .. } | Tag { .. } | Numeric | Geo) => self.is_indexed = false,
+            ("NOINDEX", Text { .. } | Tag { .. } | Numeric | Geo | Shape(_)) => self.is_indexed = false,
             _ => return Ok(false),
         }
         *args = next;
         Ok(true)
+    }
+
+    pub(super) const fn is_known_to_0_3(&self) -> bool {
+        !self.is_phonetic && !self.is_vamana && !matches!(self.kind, FieldKind::Shape(_))
     }
 
     /// The set with only this field. Empty unless it is a TEXT field.
@@ -176,7 +190,7 @@ impl Field {
     }
 }
 
-fn parse_vector(args: &mut Args<'_>) -> Outcome<FieldKind> {
+fn parse_vector(args: &mut Args<'_>, is_vamana: bool) -> Outcome<FieldKind> {
     const COUNT: &str = "vector similarity number of parameters";
     let algorithm = keyword(args.word_of("vector similarity algorithm")?);
     let mut graph = match algorithm.as_str() {
@@ -184,7 +198,6 @@ fn parse_vector(args: &mut Args<'_>) -> Outcome<FieldKind> {
         "HNSW" | VAMANA => Some(DEFAULT_GRAPH),
         _ => return Err(bad_value("vector similarity algorithm", "Unknown argument")),
     };
-    let is_vamana = algorithm == VAMANA;
     let [construction, runtime] =
         if is_vamana { ["CONSTRUCTION_WINDOW_SIZE", "SEARCH_WINDOW_SIZE"] } else { ["EF_CONSTRUCTION", "EF_RUNTIME"] };
     let count = args.count_of(COUNT, 0..=64)?;

@@ -18,6 +18,7 @@ use crate::error::over_limit;
 use crate::index::text::{Occurrence, TermId, is_stem};
 use crate::index::{DocumentId, Postings, ValueIndex};
 use crate::query::{Circle, Clause, Node, NumericRange, PatternKind, Proximity};
+use crate::shape::{Relation, Shape};
 use crate::vector::Filter;
 
 /// How many documents a step of the budget combines in an operation on bitmaps.
@@ -49,6 +50,7 @@ pub(super) enum MatchKind<'a> {
 
 impl<'a> Searcher<'a> {
     pub(super) fn evaluate(self, node: &Node, within: Within<'_>) -> Outcome<Match<'a>> {
+        self.check_complete(|first| node.clause.reads_fields_from(first, &self.index.definition))?;
         let everything = || self.restrict(Cow::Borrowed(&*self.index.live), within);
         let (documents, kind) = match &node.clause {
             Clause::Nothing => (Cow::Owned(RoaringBitmap::new()), MatchKind::Not),
@@ -86,6 +88,7 @@ impl<'a> Searcher<'a> {
                 (self.without_rounded(self.numbers(*field, *range, within)?, *field, *range)?, MatchKind::Range)
             }
             Clause::Geo(field, circle) => (self.positions(*field, *circle, within)?, MatchKind::Range),
+            Clause::Shape(field, relation, shape) => (self.shapes(*field, *relation, shape, within)?, MatchKind::Range),
             Clause::Missing(field) => {
                 (self.restrict(Cow::Borrowed(&*self.index.fields[*field].missing), within)?, MatchKind::Everything)
             }
@@ -302,6 +305,37 @@ impl<'a> Searcher<'a> {
                 let is_candidate = within.is_none_or(|within| within.contains(id));
                 ids.extend((is_candidate && circle.centre.distance_m(position) <= circle.radius_m()).then_some(id));
             }
+        }
+        Ok(Cow::Owned(bitmap(ids)))
+    }
+
+    fn shapes(
+        self,
+        field: usize,
+        relation: Relation,
+        query: &Shape,
+        within: Within<'_>,
+    ) -> Outcome<Cow<'a, RoaringBitmap>> {
+        /// The steps of the budget for each vertex of two shapes that are compared.
+        const VERTEX_STEPS: usize = 20;
+        let mut ids = Vec::new();
+        let mut examine = |(id, shape): (DocumentId, &Shape)| -> Outcome {
+            self.budget.spend(DOCUMENT_STEPS)?;
+            let is_match = match shape.bounds.overlaps(&query.bounds) {
+                _ if within.is_some_and(|within| !within.contains(id)) => false,
+                false => relation == Relation::Disjoint,
+                true => {
+                    self.budget.spend(VERTEX_STEPS * (shape.vertex_count() + query.vertex_count()))?;
+                    shape.is(relation, query)?
+                }
+            };
+            ids.extend(is_match.then_some(id));
+            Ok(())
+        };
+        match &self.index.fields[field].values {
+            ValueIndex::Shape(index) if relation == Relation::Disjoint => index.all().try_for_each(&mut examine)?,
+            ValueIndex::Shape(index) => index.band(&query.bounds).try_for_each(&mut examine)?,
+            _ => unreachable!("the parser has checked the field"),
         }
         Ok(Cow::Owned(bitmap(ids)))
     }

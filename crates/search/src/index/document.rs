@@ -25,6 +25,8 @@ pub(crate) struct Document {
     pub(crate) occurrences: Occurrences,
     pub(crate) score: f32,
     pub(crate) slot: Slot,
+    /// How many fields the definition had when the value was indexed.
+    pub(super) field_count: u16,
 }
 
 impl Document {
@@ -38,23 +40,27 @@ pub(super) struct Content<'a> {
     /// For each field of the definition.
     pub(super) values: Vec<FieldValues<'a>>,
     pub(super) language: Language,
-    /// The language that the key names, if only Redis has its stemmer.
-    pub(super) missing_language: Option<&'static str>,
     pub(super) score: f32,
 }
 
 impl<'a> Content<'a> {
-    /// The error names the position of the field in the schema.
-    pub(super) fn read(definition: &'a Definition, source: Source<'a>) -> Result<Self, (usize, Unfit)> {
-        let values =
-            definition.fields.iter().enumerate().map(|(at, field)| source.values(field).map_err(|why| (at, why)));
+    /// Reads the first `field_count` fields. The error names the position of a field in the schema.
+    pub(super) fn read(
+        definition: &'a Definition,
+        source: Source<'a>,
+        field_count: usize,
+    ) -> Result<Self, (usize, Unfit)> {
+        let values = definition.fields.iter().enumerate().map(|(at, field)| match at < field_count {
+            true => source.values(field).map_err(|why| (at, why)),
+            false => Ok(FieldValues::Unread),
+        });
         let load = |option, location: &Option<Location>| match location {
             Some(location) => source.load(location).map_err(|why| option_failure(option, why)),
             None => Ok(None),
         };
-        let (language, missing_language) = match load("LANGUAGE_FIELD", &definition.language_field)? {
-            Some(Value::Text(name)) => (Language::parse(&name).ok(), Language::missing(&name)),
-            _ => (None, None),
+        let language = match load("LANGUAGE_FIELD", &definition.language_field)? {
+            Some(Value::Text(name)) => Language::parse(&name).ok(),
+            _ => None,
         };
         let score = match load("SCORE_FIELD", &definition.score_field)? {
             Some(Value::Text(text)) => parse_double(&text),
@@ -64,7 +70,6 @@ impl<'a> Content<'a> {
         Ok(Self {
             values: values.collect::<Result<_, _>>()?,
             language: language.unwrap_or(definition.language),
-            missing_language,
             score: score.unwrap_or(definition.score) as f32,
         })
     }

@@ -6,6 +6,7 @@ use roaring::RoaringBitmap;
 
 use super::DocumentId;
 use super::numeric::{GeoIndex, NumericIndex};
+use super::shapes::ShapeIndex;
 use super::tag::TagIndex;
 use crate::definition::{Field, FieldKind};
 use crate::source::FieldValues;
@@ -18,6 +19,7 @@ pub(crate) enum ValueIndex {
     Tag(TagIndex),
     Numeric(NumericIndex),
     Geo(GeoIndex),
+    Shape(ShapeIndex),
     Vector(Box<VectorIndex>),
 }
 
@@ -35,6 +37,7 @@ impl FieldIndex {
             FieldKind::Tag { .. } => ValueIndex::Tag(TagIndex::default()),
             FieldKind::Numeric => ValueIndex::Numeric(NumericIndex::default()),
             FieldKind::Geo => ValueIndex::Geo(GeoIndex::default()),
+            FieldKind::Shape(_) => ValueIndex::Shape(ShapeIndex::default()),
             FieldKind::Vector { space, graph } => ValueIndex::Vector(VectorIndex::new(space, graph).into()),
         };
         Self { values, missing: Arc::default() }
@@ -58,6 +61,7 @@ impl FieldIndex {
             (ValueIndex::Tag(index), Some(FieldValues::Texts(texts))) => index.remove(id, field, texts),
             (ValueIndex::Numeric(index), Some(FieldValues::Numbers(numbers))) => index.remove(id, numbers),
             (ValueIndex::Geo(index), Some(FieldValues::Positions(positions))) => index.remove(id, positions),
+            (ValueIndex::Shape(index), Some(FieldValues::Shape(shape))) => index.remove(id, shape),
             (ValueIndex::Vector(index), Some(FieldValues::Vectors(_))) => index.set(id, Vec::new()),
             _ => (),
         }
@@ -68,6 +72,7 @@ impl FieldIndex {
             (ValueIndex::Tag(index), Some(FieldValues::Texts(texts))) => index.insert(id, field, texts),
             (ValueIndex::Numeric(index), Some(FieldValues::Numbers(numbers))) => index.insert(id, numbers),
             (ValueIndex::Geo(index), Some(FieldValues::Positions(positions))) => index.insert(id, positions),
+            (ValueIndex::Shape(index), Some(FieldValues::Shape(shape))) => index.insert(id, shape),
             (ValueIndex::Vector(index), Some(FieldValues::Vectors(vectors))) => index.set(id, vectors.clone()),
             _ => (),
         }
@@ -83,7 +88,18 @@ impl FieldIndex {
             ValueIndex::Tag(index) => index.allocated_bytes(),
             ValueIndex::Numeric(index) => index.allocated_bytes(),
             ValueIndex::Geo(index) => index.allocated_bytes(),
+            ValueIndex::Shape(index) => index.allocated_bytes(),
             ValueIndex::Vector(index) => index.allocated_bytes(),
         }
+    }
+
+    /// The part of [`Self::allocated_bytes`] that waits for new documents, or is about to be freed.
+    pub(super) fn spare_bytes(&self, free_id_count: usize) -> usize {
+        let bytes = match &self.values {
+            ValueIndex::Numeric(_) => free_id_count * size_of::<f64>(),
+            ValueIndex::Vector(index) => index.spare_bytes(),
+            _ => 0,
+        };
+        bytes.min(self.allocated_bytes())
     }
 }

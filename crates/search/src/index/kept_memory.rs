@@ -61,7 +61,9 @@ impl Index {
         for (at, field, values) in change.fields() {
             match (&self.fields[at].values, values) {
                 (ValueIndex::Text, FieldValues::Texts(texts)) => {
-                    for token in texts.iter().flat_map(|text| tokens(text, &self.definition.stop_words)) {
+                    for token in
+                        texts.iter().flat_map(|text| tokens(text, &self.definition.stop_words, change.after.language))
+                    {
                         let word = &token.word[..];
                         let postings = self.text.ids.get(word).map(|id| &self.text.term(*id).postings);
                         let term_bytes = planned.add(scope, word, postings, owner);

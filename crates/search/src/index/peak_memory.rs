@@ -61,7 +61,8 @@ impl<'c, 'a> Change<'c, 'a> {
         let text_bytes = length(values);
         match values {
             FieldValues::Texts(texts) if is_text(field) => {
-                let words = texts.iter().flat_map(|text| tokens(text, &self.definition.stop_words));
+                let words =
+                    texts.iter().flat_map(|text| tokens(text, &self.definition.stop_words, self.after.language));
                 let (count, distinct_count) = count(words.map(|token| token.word), text_bytes);
                 let term_count = distinct_count * (1 + usize::from(field.is_stemmed) + usize::from(field.is_phonetic));
                 count * WORD_BYTES + term_count * TERM_BYTES + 3 * text_bytes
@@ -72,7 +73,8 @@ impl<'c, 'a> Change<'c, 'a> {
                 FieldKind::Vector { space, .. } => vectors.len() * (space.blob_bytes() + TERM_BYTES),
                 _ => 0,
             },
-            FieldValues::Missing => 0,
+            FieldValues::Shape(shape) => 4 * shape.allocated_bytes(),
+            FieldValues::Unread | FieldValues::Missing => 0,
         }
     }
 }
@@ -95,7 +97,8 @@ const fn is_text(field: &Field) -> bool {
 /// The bytes of texts, or the number of other values.
 fn length(values: &FieldValues<'_>) -> usize {
     match values {
-        FieldValues::Missing => 0,
+        FieldValues::Unread | FieldValues::Missing => 0,
+        FieldValues::Shape(shape) => 4 + shape.vertex_count(),
         FieldValues::Texts(texts) => texts.iter().map(|text| text.len() + 1).sum(),
         FieldValues::Numbers(numbers) => numbers.len(),
         FieldValues::Positions(positions) => positions.len(),

@@ -43,6 +43,12 @@ impl<T: Clone> Slab<T> {
         self.items[id].as_ref().expect("the id is in use")
     }
 
+    /// `None` if the id is free.
+    #[inline]
+    pub(super) fn find(&self, id: u32) -> Option<&T> {
+        self.items.get(id)?.as_ref()
+    }
+
     pub(super) fn get_mut(&mut self, id: u32) -> &mut T {
         self.items[id].as_mut().expect("the id is in use")
     }
@@ -50,6 +56,15 @@ impl<T: Clone> Slab<T> {
     /// One more than the highest id that was ever used.
     pub(super) fn capacity(&self) -> u32 {
         self.items.len()
+    }
+
+    pub(super) fn free_count(&self) -> usize {
+        self.free.len() as usize
+    }
+
+    /// The memory of the free ids.
+    pub(super) fn spare_bytes(&self) -> usize {
+        self.free_count() * size_of::<Option<T>>()
     }
 
     pub(super) fn allocated_bytes(&self) -> usize {

@@ -7,7 +7,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use keyspace::OrderedMap;
+use hnsw::Table;
+use keyspace::{OrderedMap, murmur64};
 
 use super::postings::Postings;
 use super::slab::Slab;
@@ -28,6 +29,8 @@ const FIELD_BITS: u32 = FieldMask::BITS.ilog2();
 const POSITION_MAX: u32 = u32::MAX >> FIELD_BITS;
 /// The weight of a stem, relative to its word.
 const STEM_WEIGHT: f64 = 0.2;
+/// The most entries in the cache of term ids.
+const CACHED_TERMS_MAX: u32 = 1 << 18;
 
 pub(crate) type TermId = u32;
 
@@ -35,6 +38,18 @@ pub(crate) type TermId = u32;
 pub(crate) struct Term {
     pub(crate) text: Arc<[u8]>,
     pub(crate) postings: Postings,
+    /// Tells the terms apart that have had this id.
+    serial: u32,
+    stem: CachedStem,
+}
+
+/// What the stemmer of a language has made of a word.
+#[derive(Clone, Copy)]
+enum CachedStem {
+    Unknown,
+    None(Language),
+    /// The id and the serial number of the stem, which may have been removed since.
+    Term(Language, TermId, u32),
 }
 
 impl Term {
@@ -108,14 +123,14 @@ pub(super) struct Words<'a>(Vec<(Cow<'a, [u8]>, u32, bool)>);
 
 impl<'a> Words<'a> {
     /// `values` has the values of each field of the definition.
-    pub(super) fn of(definition: &Definition, values: &[FieldValues<'a>]) -> Result<Self, Unfit> {
+    pub(super) fn of(definition: &Definition, values: &[FieldValues<'a>], language: Language) -> Result<Self, Unfit> {
         let (mut words, mut position) = (Vec::new(), 0);
         for (field, values) in definition.fields.iter().zip(values).filter(|(field, _)| field.is_indexed) {
             let (FieldKind::Text { number, .. }, FieldValues::Texts(texts)) = (field.kind, values) else { continue };
             for (at, text) in texts.iter().enumerate() {
                 position += if at == 0 { FIELD_GAP - 1 } else { MULTI_VALUE_GAP - 1 };
                 let empty = (text.is_empty() && field.indexes_empty).then(Cow::default);
-                for word in tokens(text, &definition.stop_words)
+                for word in tokens(text, &definition.stop_words, language)
                     .map(|token| token.word)
                     .chain(empty)
                     .take(POSITION_MAX.saturating_sub(position) as usize + 1)
@@ -128,7 +143,6 @@ impl<'a> Words<'a> {
                 }
             }
         }
-        words.sort_unstable();
         Ok(Self(words))
     }
 }
@@ -137,6 +151,9 @@ impl<'a> Words<'a> {
 pub(crate) struct TextIndex {
     pub(crate) ids: OrderedMap<Arc<[u8]>, TermId>,
     terms: Slab<Term>,
+    /// The id of the last term with each hash. It spares most words the search in `ids`.
+    cache: Table<TermId>,
+    last_serial: u32,
     /// The sum of the lengths of all documents.
     pub(crate) total_length: f64,
     pub(crate) posting_count: usize,
@@ -158,25 +175,23 @@ impl TextIndex {
     ) -> Occurrences {
         let mut all = Vec::with_capacity(words.0.len());
         let phonetic_fields = definition.text_fields(|field| field.is_phonetic);
-        for same in words.0.chunk_by(|one, next| one.0 == next.0) {
-            let (word, term) = (&same[0].0, self.add_posting(&same[0].0, id));
-            all.extend(same.iter().map(|&(_, place, _)| Occurrence { term, place }));
-            let mut stemmed = same.iter().filter(|(.., is_stemmed)| *is_stemmed).peekable();
-            if let Some(stem) = stemmed.peek().and_then(|_| language.indexed_stem(word)) {
-                let term = self.add_posting(&stem_term(&stem), id);
-                all.extend(stemmed.map(|&(_, place, _)| Occurrence { term, place }));
+        for &(ref word, place, is_stemmed) in &words.0 {
+            let own = Occurrence { term: self.find_or_add(word, id), place };
+            all.push(own);
+            if is_stemmed && let Some(term) = self.stem_of(own.term, language, id) {
+                all.push(Occurrence { term, place });
             }
-            let places = same.iter().map(|&(_, place, _)| Occurrence { term, place });
-            let mut phonetic = places.filter(|one| one.is_in(phonetic_fields)).peekable();
-            if let Some(sound) = phonetic.peek().and_then(|_| phonetic_term(word)) {
-                let term = self.add_posting(&sound, id);
-                all.extend(phonetic.map(|one| Occurrence { term, ..one }));
+            if let Some(sound) = own.is_in(phonetic_fields).then(|| phonetic_term(word)).flatten() {
+                all.push(Occurrence { term: self.find_or_add(&sound, id), place });
             }
         }
         all.sort_unstable();
         let (mut length, mut frequency_max) = (0.0, 0.0);
         for same in all.chunk_by(|one, next| one.term == next.term) {
-            let is_stem = self.term(same[0].term).is_stem();
+            let term = self.terms.get_mut(same[0].term);
+            term.postings.insert(id);
+            self.posting_count += 1;
+            let is_stem = term.is_stem();
             let frequency = frequency(definition, same, is_stem) as f32;
             length += if is_stem { 0.0 } else { frequency };
             frequency_max = frequency.max(frequency_max);
@@ -199,22 +214,59 @@ impl TextIndex {
         }
     }
 
-    fn add_posting(&mut self, text: &[u8], id: DocumentId) -> TermId {
-        if let Some(&term) = self.ids.get(text) {
-            self.posting_count += usize::from(self.terms.get_mut(term).postings.insert(id));
-            return term;
+    /// The id of a term. A new term gets the document as its first posting.
+    fn find_or_add(&mut self, text: &[u8], document: DocumentId) -> TermId {
+        if self.cache.len() <= self.terms.capacity() && self.cache.len() < CACHED_TERMS_MAX {
+            (0..self.cache.len().max(1)).for_each(|_| self.cache.push(0));
         }
-        let (term, text) = (self.terms.next_id(), Arc::<[u8]>::from(text));
-        self.posting_count += 1;
-        self.text_bytes += text.len() + TEXT_OVERHEAD_BYTES;
-        self.ids.insert(Arc::clone(&text), term);
-        self.terms.put(term, Term { text, postings: Postings::One(id) });
-        term
+        let at = murmur64(text, 0) as u32 & (self.cache.len() - 1);
+        if self.terms.find(self.cache[at]).is_some_and(|term| *term.text == *text) {
+            return self.cache[at];
+        }
+        let id = self.ids.get(text).copied().unwrap_or_else(|| {
+            let (id, text) = (self.terms.next_id(), Arc::<[u8]>::from(text));
+            self.last_serial = self.last_serial.wrapping_add(1);
+            self.text_bytes += text.len() + TEXT_OVERHEAD_BYTES;
+            self.ids.insert(Arc::clone(&text), id);
+            let postings = Postings::One(document);
+            self.terms.put(id, Term { text, postings, serial: self.last_serial, stem: CachedStem::Unknown });
+            id
+        });
+        self.cache[at] = id;
+        id
+    }
+
+    /// The term under which a word is indexed besides its own.
+    fn stem_of(&mut self, word: TermId, language: Language, document: DocumentId) -> Option<TermId> {
+        match self.term(word).stem {
+            CachedStem::None(known) if known == language => return None,
+            CachedStem::Term(known, id, serial)
+                if known == language && self.terms.find(id).is_some_and(|stem| stem.serial == serial) =>
+            {
+                return Some(id);
+            }
+            _ => (),
+        }
+        let stem = language.indexed_stem(&self.term(word).text).map(|stem| stem_term(&stem));
+        let stem = stem.map(|stem| self.find_or_add(&stem, document));
+        self.terms.get_mut(word).stem =
+            stem.map_or(CachedStem::None(language), |id| CachedStem::Term(language, id, self.term(id).serial));
+        stem
+    }
+
+    /// The memory that waits for new terms.
+    pub(super) fn spare_bytes(&self) -> usize {
+        self.terms.spare_bytes() + self.cache_bytes().saturating_sub(2 * self.ids.len() * size_of::<TermId>())
+    }
+
+    fn cache_bytes(&self) -> usize {
+        self.cache.len() as usize * size_of::<TermId>()
     }
 
     /// The memory of the terms and their postings.
     pub(super) fn allocated_bytes(&self) -> usize {
-        self.ids.allocated_bytes() + self.terms.allocated_bytes() + self.text_bytes + self.posting_count * POSTING_BYTES
+        let table_bytes = self.ids.allocated_bytes() + self.terms.allocated_bytes() + self.cache_bytes();
+        table_bytes + self.text_bytes + self.posting_count * POSTING_BYTES
     }
 }
 

@@ -8,9 +8,10 @@ use super::scanner::{TextKind, Token};
 use super::{Bound, Circle, Clause, Node, NumericRange, Pattern, PatternKind};
 use crate::analysis::unescape;
 use crate::arguments::keyword;
-use crate::definition::Field;
-use crate::error::{shown, syntax, unsupported};
+use crate::definition::{Field, FieldKind};
+use crate::error::{bad_query, shown, syntax};
 use crate::index::normalized;
+use crate::shape::{Relation, Shape};
 
 const UNITS: [(&str, f64); 4] = [("m", 1.0), ("km", 1000.0), ("mi", 1609.34), ("ft", 0.3048)];
 
@@ -106,10 +107,12 @@ impl<'a> Parser<'a> {
         if let Token::Text(text) = self.scanner.token
             && text.kind == TextKind::Word
         {
-            match keyword(text.bytes).as_str() {
-                "VECTOR_RANGE" => return self.vector_range(named),
-                "WITHIN" | "CONTAINS" | "INTERSECTS" | "DISJOINT" => return Err(unsupported("a query by GEOSHAPE")),
-                _ => (),
+            let word = keyword(text.bytes);
+            if word == "VECTOR_RANGE" {
+                return self.vector_range(named);
+            }
+            if let Some(relation) = Relation::ALL.into_iter().find(|relation| relation.name() == word) {
+                return self.shape(named, relation);
             }
         }
         let min = self.bound()?;
@@ -120,6 +123,17 @@ impl<'a> Parser<'a> {
         }
         let (radius, unit) = (self.number()?, self.value()?);
         Ok(Clause::Geo(named.of_type("GEO")?, circle([min.number, max.number, radius], unit)?))
+    }
+
+    /// Parses a relation and a parameter, such as `WITHIN $shape`.
+    fn shape(&mut self, named: NamedField<'_>, relation: Relation) -> Outcome<Clause> {
+        self.needs_dialect_2()?;
+        let FieldKind::Shape(coordinates) = named.field.kind else {
+            return Err(named.error("Expected a GEOSHAPE field"));
+        };
+        self.scanner.advance();
+        let invalid = |why| bad_query(format!("Error querying geoshape index: {why}"));
+        Ok(Clause::Shape(named.position, relation, Shape::parse(self.value()?, coordinates).map_err(invalid)?.into()))
     }
 
     fn comparison(&mut self, named: NamedField<'_>, operator: &str) -> Outcome<Node> {

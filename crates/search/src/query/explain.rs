@@ -82,6 +82,9 @@ impl Printer<'_> {
                 let centre = format!("{:.6},{:.6}", centre.longitude, centre.latitude);
                 self.line(&format!("GEO {}:{{{centre} --> {radius:.6} {unit}}}", name(field)));
             }
+            Clause::Shape(field, relation, _) => {
+                self.line(&format!("GEOSHAPE{{@{} {}}}", name(field), relation.name()))
+            }
             Clause::Missing(field) => self.line(&format!("ISMISSING{{{}}}", name(field))),
             Clause::VectorRange(radius, query) => {
                 let vectors = self.vectors(query);

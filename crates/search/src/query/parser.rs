@@ -11,7 +11,7 @@ use module_api::{Error, Outcome};
 
 use super::scanner::{Scanner, Text, TextKind, Token};
 use super::{Clause, Grammar, Node, Pattern, PatternKind, Query};
-use crate::analysis::{lowercase, tokens, unescape};
+use crate::analysis::{lowercase, segments, tokens, unescape};
 use crate::definition::FieldMask;
 use crate::error::{over_limit, shown, syntax};
 
@@ -204,6 +204,14 @@ impl<'a> Parser<'a> {
         if word.is_empty() {
             return self.empty_text().map(Some);
         }
+        if self.grammar.language.is_segmented() && !word.is_ascii() {
+            let parts = segments(&word);
+            self.count_terms(parts.len())?;
+            let parts =
+                parts.into_iter().map(|range| &word[range]).filter(|part| !self.grammar.stop_words.contains(part));
+            let nodes = parts.map(|part| Some(Clause::Word(part.to_vec(), self.fields).into()));
+            return Ok(nodes.fold(None, |all, node| combine(all, node, false)));
+        }
         let is_stop_word = !is_parameter && self.grammar.stop_words.contains(&word);
         Ok((!is_stop_word).then(|| Clause::Word(word, self.fields).into()))
     }
@@ -212,7 +220,7 @@ impl<'a> Parser<'a> {
         if self.take_text(text)?.is_empty() {
             return self.empty_text().map(Some);
         }
-        let words = tokens(text.bytes, self.grammar.stop_words).take(TERMS_MAX + 1);
+        let words = tokens(text.bytes, self.grammar.stop_words, self.grammar.language).take(TERMS_MAX + 1);
         let words: Vec<Vec<u8>> = words.map(|token| token.word.into_owned()).collect();
         self.count_terms(words.len())?;
         Ok((!words.is_empty()).then(|| Clause::Phrase(words, self.fields).into()))

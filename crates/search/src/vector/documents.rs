@@ -83,6 +83,10 @@ impl Documents {
         self.table.len() as usize * size_of::<Vectors>() + (self.vector_count - self.len) * size_of::<Vector>()
     }
 
+    pub(super) fn spare_bytes(&self) -> usize {
+        (self.table.len() as usize - self.len) * size_of::<Vectors>()
+    }
+
     pub(super) fn vectors(&self, document: u32) -> &[Vector] {
         self.table.get(document).map_or(&[], Vectors::as_slice)
     }

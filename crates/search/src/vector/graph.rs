@@ -86,6 +86,13 @@ impl GraphIndex {
         self.graph.allocated_bytes() + outside_count * self.graph.space.allocated_bytes() + map_bytes + owner_bytes
     }
 
+    /// The memory of the nodes that wait to be unlinked.
+    pub(super) fn removed_bytes(&self) -> usize {
+        let all_bytes = self.graph.allocated_bytes() + self.slots.allocated_bytes();
+        (all_bytes / self.slots.len().max(1) + size_of::<Owners>()) * self.removed.len()
+            + self.removed.allocated_bytes()
+    }
+
     /// How many nodes have documents.
     pub(super) fn live_count(&self) -> usize {
         self.slots.len() - self.removed.len()

@@ -4,6 +4,8 @@
 
 use std::ops::{Add, Mul, Sub};
 
+use multiversion::multiversion;
+
 use super::element::{ElementType, from_bfloat16, from_float16};
 
 /// Independent sums, which the compiler keeps in SIMD registers.
@@ -22,6 +24,7 @@ pub(super) fn squared_distance(element_type: ElementType, one: &[u8], other: &[u
 }
 
 /// Sums the squares of the differences, or else the products. Only FLOAT64 has more precision than `f32`.
+#[multiversion(targets("x86_64+avx2"))]
 fn sum<const OF_DIFFERENCES: bool>(element_type: ElementType, one: &[u8], other: &[u8]) -> f64 {
     match element_type {
         ElementType::Float32 => sum_floats::<OF_DIFFERENCES, _, _>(one, other, f32::from_le_bytes).into(),
@@ -33,6 +36,7 @@ fn sum<const OF_DIFFERENCES: bool>(element_type: ElementType, one: &[u8], other:
     }
 }
 
+#[inline(always)]
 fn sum_floats<const OF_DIFFERENCES: bool, const BYTES: usize, F>(
     one: &[u8],
     other: &[u8],
@@ -58,6 +62,7 @@ fn sum_integers<const OF_DIFFERENCES: bool>(one: &[u8], other: &[u8], decode: im
 }
 
 /// Nothing overflows. Wrapping only spares the checks, which would prevent SIMD. Inlining would prevent it too.
+#[multiversion(targets("x86_64+avx2"))]
 #[inline(never)]
 fn sum_run<const OF_DIFFERENCES: bool>(one: &[u8], other: &[u8], decode: impl Fn(u8) -> i16) -> i32 {
     let add_term = |sum: i32, x: u8, y: u8| {

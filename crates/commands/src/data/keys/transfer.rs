@@ -74,8 +74,12 @@ pub(super) fn restore(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, 
         PayloadError::Footer => KeyError::PayloadFooter,
         PayloadError::Value(_) => KeyError::PayloadValue,
     })?;
-    let is_too_new = rdb::is_redis_8_stream(payload) || rdb::is_module_value(payload);
-    if context.semantics == Semantics::V1 && is_too_new || rdb::unsupported_type(payload, k.loaded_types()).is_some() {
+    let is_too_new = match context.semantics {
+        Semantics::V1 => crate::payload_needs_v2(payload),
+        Semantics::V2 => crate::semantics::payload_needs_v3(payload),
+        Semantics::V3 => false,
+    };
+    if is_too_new || rdb::unsupported_type(payload, k.loaded_types()).is_some() {
         return Err(KeyError::PayloadValue.into());
     }
     let base_ms = if options.is_absolute { 0 } else { context.ttl_base_ms() };

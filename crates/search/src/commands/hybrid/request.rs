@@ -54,7 +54,7 @@ impl<'a> Request<'a> {
         args.keyword("2");
         args.keyword("SEARCH").then_some(()).ok_or_else(|| bad_arguments("SEARCH keyword is required"))?;
         let (text, mut text_alias, mut options) = (args.word_of("SEARCH")?, None, QueryOptions::default());
-        options.dialect = Some(2);
+        options.dialect.set(Some(2));
         while !args.keyword("VSIM") {
             let word = args.bytes().map_err(|_| bad_arguments("VSIM argument is required"))?;
             match keyword(word).as_str() {

@@ -36,6 +36,7 @@ fn attribute(field: &Field) -> Item {
         FieldKind::Text { weight, .. } => pairs.push(("WEIGHT", Item::Number(weight))),
         FieldKind::Tag { separator } => pairs.push(("SEPARATOR", Item::word(separator.as_slice()))),
         FieldKind::Numeric | FieldKind::Geo => (),
+        FieldKind::Shape(coordinates) => pairs.push(("coord_system", Item::word(coordinates.name()))),
         FieldKind::Vector { space, graph } => {
             let algorithm = if graph.is_some() { "HNSW" } else { "FLAT" };
             pairs.extend([
