@@ -5,8 +5,6 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use frostem::{Algorithm, Stemmer};
-use icu_segmenter::WordSegmenter;
-use icu_segmenter::options::WordBreakInvariantOptions;
 use module_api::Outcome;
 use rphonetic::{DoubleMetaphone, Encoder as _};
 
@@ -76,8 +74,7 @@ impl Language {
             .ok_or_else(|| bad_query("No such language"))
     }
 
-    /// Whether the language has no spaces between its words.
-    pub(crate) fn is_segmented(self) -> bool {
+    pub(crate) fn is_chinese(self) -> bool {
         usize::from(self.0) == LANGUAGES.len() - 1
     }
 
@@ -147,38 +144,38 @@ pub(crate) fn tokens<'a>(
     stop_words: &StopWords,
     language: Language,
 ) -> impl Iterator<Item = Token<'a>> {
-    let (mut at, mut pending) = (0, Vec::new().into_iter());
+    let (mut at, mut run_end) = (0, 0);
     let ranges = std::iter::from_fn(move || {
         loop {
-            if let Some(range) = pending.next() {
-                return Some(range);
+            if at == run_end {
+                at = (at..text.len()).find(|start| is_word_byte(text[*start]) || word_length(&text[*start..]) > 0)?;
+                run_end = at + word_length(&text[at..]);
             }
-            let start =
-                (at..text.len()).find(|start| is_word_byte(text[*start]) || word_length(&text[*start..]) > 0)?;
-            at = start + word_length(&text[start..]);
-            if !language.is_segmented() {
+            let (start, run) = (at, &text[at..run_end]);
+            let (length, is_word) = if language.is_chinese() { chinese_piece(run) } else { (run.len(), true) };
+            at += length;
+            if is_word {
                 return Some(start..at);
             }
-            pending =
-                Vec::from_iter(segments(&text[start..at]).into_iter().map(|one| start + one.start..start + one.end))
-                    .into_iter();
         }
     });
     let all = ranges.map(|range| Token { word: lowercase(unescape(&text[range.clone()])), range });
     all.filter(|token| !stop_words.contains(&token.word))
 }
 
-/// Splits a run of Chinese text into its words, and drops its punctuation. ASCII between them stays whole.
-pub(crate) fn segments(run: &[u8]) -> Vec<Range<usize>> {
-    let Some(text) = str::from_utf8(run).ok().filter(|text| !text.is_ascii()) else {
-        return Vec::from([0..run.len(); 1]);
-    };
-    let breaks = WordSegmenter::new_dictionary(WordBreakInvariantOptions::default()).segment_str(text);
-    let is_inside_ascii =
-        |at: usize| run.get(at.wrapping_sub(1)..).is_some_and(|rest| rest.len() > 1 && rest[..2].is_ascii());
-    let breaks: Vec<usize> = breaks.filter(|at| !is_inside_ascii(*at)).collect();
-    let all = breaks.windows(2).map(|pair| pair[0]..pair[1]);
-    all.filter(|range| text[range.clone()].chars().any(char::is_alphanumeric)).collect()
+/// The length of the first piece of a run of Chinese text, and whether it is a word and not punctuation.
+///
+/// Each character is a word, and a query searches its characters as a phrase. A dictionary would split some texts in
+/// another way than the query, and so miss words that they plainly have.
+fn chinese_piece(run: &[u8]) -> (usize, bool) {
+    let letter_at = |at: usize| run[at..run.len().min(at + 4)].utf8_chunks().next()?.valid().chars().next();
+    // The general punctuation begins here, and the scripts of East Asia follow.
+    let mut wide = (0..run.len()).filter_map(|at| Some((at, letter_at(at).filter(|letter| *letter >= '\u{2000}')?)));
+    match wide.next() {
+        Some((0, letter)) => (letter.len_utf8(), letter.is_alphanumeric()),
+        Some((at, _)) => (at, true),
+        None => (run.len(), true),
+    }
 }
 
 /// The length of the word at the start of a text. A backslash makes a separator a part of the word.
@@ -256,10 +253,10 @@ mod tests {
     }
 
     #[test]
-    fn chinese_is_split_into_words() {
-        let (text, chinese) = ("我们喜欢Rust\\-2，数据 the 。".as_bytes(), Language::parse(b"chinese").unwrap());
+    fn chinese_is_split_into_characters() {
+        let (text, chinese) = ("喜欢Rüst\\-2，数据 the 。".as_bytes(), Language::parse(b"chinese").unwrap());
         let words: Vec<_> = tokens(text, &StopWords::English, chinese).map(|token| token.word.into_owned()).collect();
-        assert_eq!(words, ["我们", "喜欢", "rust-2", "数据"].map(str::as_bytes));
+        assert_eq!(words, ["喜", "欢", "rüst-2", "数", "据"].map(str::as_bytes));
         let mut random = keyspace::Random::new(1);
         let letters: Vec<char> = "我们数据库カタひらก่าລខ្မ한é\u{200d}\u{301}😀🇩，a1_\\. ".chars().collect();
         for _ in 0..3000 {

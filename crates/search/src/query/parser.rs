@@ -11,9 +11,9 @@ use module_api::{Error, Outcome};
 
 use super::scanner::{Scanner, Text, TextKind, Token};
 use super::{Clause, Grammar, Node, Pattern, PatternKind, Query};
-use crate::analysis::{lowercase, segments, tokens, unescape};
+use crate::analysis::{StopWords, lowercase, tokens, unescape};
 use crate::definition::FieldMask;
-use crate::error::{over_limit, shown, syntax};
+use crate::error::{over_limit, shown, syntax, unsupported};
 
 const QUERY_BYTES_MAX: usize = 8 << 20;
 const DEPTH_MAX: usize = 100;
@@ -158,14 +158,16 @@ impl<'a> Parser<'a> {
         self.count_terms(1)?;
         let clause = match self.scanner.token {
             Token::Field(_) => return self.field_clause(),
-            Token::Text(text) if text.has_star() => Clause::Pattern(self.lowercase_pattern()?, self.fields),
+            Token::Text(text) if text.has_star() => {
+                return self.lowercase_pattern().and_then(|one| self.pattern_clause(one));
+            }
             Token::Text(text) if text.kind == TextKind::Quoted => return self.phrase(text),
             Token::Text(text) if text.bytes.eq_ignore_ascii_case(b"ismissing") && self.is_ismissing() => {
                 self.missing()?
             }
             Token::Text(_) => return self.words(),
-            Token::Wildcard(_) => Clause::Pattern(self.lowercase_pattern()?, self.fields),
-            Token::Symbol(b'%') => Clause::Pattern(self.fuzzy()?, self.fields),
+            Token::Wildcard(_) => return self.lowercase_pattern().and_then(|one| self.pattern_clause(one)),
+            Token::Symbol(b'%') => return self.fuzzy().and_then(|one| self.pattern_clause(one)),
             Token::Symbol(symbol @ (b'*' | b'(' | b'-' | b'~')) => {
                 self.scanner.advance();
                 return match symbol {
@@ -204,13 +206,8 @@ impl<'a> Parser<'a> {
         if word.is_empty() {
             return self.empty_text().map(Some);
         }
-        if self.grammar.language.is_segmented() && !word.is_ascii() {
-            let parts = segments(&word);
-            self.count_terms(parts.len())?;
-            let parts =
-                parts.into_iter().map(|range| &word[range]).filter(|part| !self.grammar.stop_words.contains(part));
-            let nodes = parts.map(|part| Some(Clause::Word(part.to_vec(), self.fields).into()));
-            return Ok(nodes.fold(None, |all, node| combine(all, node, false)));
+        if self.is_split(&word) {
+            return self.phrase_of(&word);
         }
         let is_stop_word = !is_parameter && self.grammar.stop_words.contains(&word);
         Ok((!is_stop_word).then(|| Clause::Word(word, self.fields).into()))
@@ -220,7 +217,31 @@ impl<'a> Parser<'a> {
         if self.take_text(text)?.is_empty() {
             return self.empty_text().map(Some);
         }
-        let words = tokens(text.bytes, self.grammar.stop_words, self.grammar.language).take(TERMS_MAX + 1);
+        self.phrase_of(text.bytes)
+    }
+
+    /// Whether the index has this word only in pieces, as Chinese text.
+    fn is_split(&self, word: &[u8]) -> bool {
+        let language = self.grammar.language;
+        let is_piece = |token: crate::analysis::Token<'_>| token.range.len() < word.len();
+        language.is_chinese() && !word.is_ascii() && tokens(word, StopWords::NONE, language).any(is_piece)
+    }
+
+    /// The clause for a pattern. Chinese characters match anywhere in a text, so a star beside them changes nothing.
+    fn pattern_clause(&mut self, pattern: Pattern) -> Outcome<Option<Node>> {
+        match pattern.kind {
+            _ if !self.is_split(&pattern.text) => Ok(Some(Clause::Pattern(pattern, self.fields).into())),
+            PatternKind::Prefix | PatternKind::Suffix | PatternKind::Infix
+                if !pattern.text.iter().any(u8::is_ascii) =>
+            {
+                self.phrase_of(&pattern.text)
+            }
+            _ => Err(unsupported("such a pattern in Chinese")),
+        }
+    }
+
+    fn phrase_of(&mut self, text: &[u8]) -> Outcome<Option<Node>> {
+        let words = tokens(text, self.grammar.stop_words, self.grammar.language).take(TERMS_MAX + 1);
         let words: Vec<Vec<u8>> = words.map(|token| token.word.into_owned()).collect();
         self.count_terms(words.len())?;
         Ok((!words.is_empty()).then(|| Clause::Phrase(words, self.fields).into()))

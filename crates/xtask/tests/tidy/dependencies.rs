@@ -90,7 +90,7 @@ const ROWS: &[Row] = &[
         name: "search",
         uses: &["slot", "keyspace", "module_api", "resp", "json", "hnsw", "aggregation"],
         tests_use: &[],
-        libraries: &["roaring", "frostem", "rphonetic", "geo", "wkt", "icu_segmenter", "multiversion", "libm"],
+        libraries: &["roaring", "frostem", "rphonetic", "geo", "wkt", "multiversion", "libm"],
         pure: true,
     },
     Row {
