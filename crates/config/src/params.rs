@@ -381,7 +381,10 @@ impl Param {
         let word = utf8(value)?;
         match &self.kind {
             ParamKind::Flag { set, .. } => set(settings, flag(word)?),
-            ParamKind::Integer { min, max, set, .. } => set(settings, integer(word, *min, *max)?),
+            ParamKind::Integer { min, max, set, .. } => {
+                (self.check)(word)?;
+                set(settings, integer(word, *min, *max)?);
+            }
             ParamKind::Memory { min, max, set, .. } => set(settings, memory_between(word, *min, *max)?),
             ParamKind::Choice { words, set, .. } => set(settings, choice(word, words)?),
             ParamKind::Text { set, .. } => {
