@@ -103,7 +103,7 @@ pub fn depends_on_semantics(raw: &[u8]) -> bool {
 
 /// Whether a write may have another result under `Semantics::V2` than under `Semantics::V3`.
 pub fn may_differ_with_v2(spec: &Spec, arguments: Arguments<'_>) -> bool {
-    spec.origin.is_some() || spec.name.starts_with("RESTORE") && arguments.get(3).is_some_and(payload_needs_v3)
+    spec.origin.is_some() || spec.name.starts_with("RESTORE") && arguments.get(3).is_some_and(rdb::is_suggestions)
 }
 
 /// Whether a write can serve no blocked client, and is the same under all semantics.
@@ -140,11 +140,6 @@ pub fn resolve_under(
 /// Whether a DUMP payload has an RDB type that only `Semantics::V2` restores.
 pub fn payload_needs_v2(payload: &[u8]) -> bool {
     rdb::is_redis_8_stream(payload) || rdb::is_module_value(payload)
-}
-
-/// Whether a DUMP payload has a type that only `Semantics::V3` restores.
-pub(crate) fn payload_needs_v3(payload: &[u8]) -> bool {
-    rdb::module_type_name(payload).is_some_and(|name| name == "trietype0")
 }
 
 fn has_many_pairs(arguments: Arguments<'_>) -> bool {

@@ -89,8 +89,8 @@ fn encode<T: Serialize>(answer: CallResult<T>) -> Vec<u8> {
 
 /// Decodes an answer from [`encode`]. A node that does not know the question sends an empty answer.
 fn decode<T: DeserializeOwned>(answer: &[u8]) -> Answer<T> {
-    match serde_json::from_slice::<Result<T, String>>(answer) {
-        Ok(answer) => answer.map_err(|why| Unanswered::Failed(ErrorLine::new(why))),
+    match serde_json::from_slice::<Result<T, _>>(answer) {
+        Ok(answer) => answer.map_err(ErrorLine::new).map_err(Unanswered::Failed),
         Err(_) if answer.is_empty() => Err(Unanswered::TooOld),
         Err(why) => Err(Unanswered::Failed(ErrorLine::err(format!("its answer is malformed: {why}")))),
     }

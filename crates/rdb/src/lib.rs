@@ -49,8 +49,8 @@ pub use file::{
 pub use load::loaded;
 pub use payload::{
     Definitions, PayloadError, dump, dump_libraries, dump_with_producers, dumped_bytes, is_expiring_hash,
-    is_module_value, is_redis_8_stream, module_type_name, restore, restore_libraries, restored_bytes_estimate,
-    with_checksum,
+    is_module_value, is_redis_8_stream, is_suggestions, module_type_name, restore, restore_libraries,
+    restored_bytes_estimate, with_checksum,
 };
 pub use save::without_empty_chunks;
 pub use snapshot::{FIRST_FORMAT, FORMAT, Restored, SnapshotReader, SnapshotWriter};

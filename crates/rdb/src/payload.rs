@@ -81,6 +81,11 @@ pub fn is_module_value(payload: &[u8]) -> bool {
     matches!(payload.first(), Some(&(MODULE | ARRAY)))
 }
 
+/// Whether a payload has a dictionary of suggestions, which version 0.3.0 does not know.
+pub fn is_suggestions(payload: &[u8]) -> bool {
+    module_type_name(payload).is_some_and(|name| name == "trietype0")
+}
+
 /// The name of the module type that a payload begins with.
 pub fn module_type_name(payload: &[u8]) -> Option<String> {
     ModuleId::read(&mut Input::new(payload.strip_prefix(&[MODULE])?)).ok().map(ModuleId::name)

@@ -13,11 +13,10 @@ use raft::Clock;
 use crate::control_plane::ControlPlane;
 use crate::peer::queries::ask_read_index;
 use crate::propagation::read_barrier::topology_read_barrier;
+use crate::proxy_only::messages::PROXY_LEASE;
 
 /// This is longer than an election.
 const LEASE: Duration = Duration::from_millis(1500);
-/// The lease of a proxy-only node begins when it sends a poll, and must outlast that poll and the next.
-pub(crate) const PROXY_LEASE: Duration = Duration::from_secs(5);
 /// A node that loses contact notices that within 2 s, and may give a proxy-only node a lease until then.
 pub(crate) const STOPS_WITHIN: Duration = PROXY_LEASE.saturating_add(Duration::from_secs(2));
 const EXTEND_EVERY: Duration = Duration::from_millis(400);

@@ -11,9 +11,8 @@ use raft::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::propagation::users_lease::PROXY_LEASE;
 use crate::proxy_only::feed::{Feed, PROXIES_MAX};
-use crate::proxy_only::messages::Watch;
+use crate::proxy_only::messages::{PROXY_LEASE, Watch};
 use crate::proxy_only::table::RouteTable;
 use crate::pubsub::flush::Flush;
 use crate::pubsub::outbox::Outgoing;

@@ -20,7 +20,7 @@ use crate::peer::addresses::{PeerTransport, any_node_at};
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ANSWER_WITHIN;
 use crate::propagation::users_lease;
-use crate::proxy_only::messages::{POLL_WAIT, Report, Watch, Watched};
+use crate::proxy_only::messages::{POLL_WAIT, PROXY_LEASE, Report, Watch, Watched};
 use crate::proxy_only::pubsub::{self, Fetchers};
 use crate::proxy_only::sources::{POLLERS, Source, Sources};
 use crate::proxy_only::upstream::Upstream;
@@ -131,10 +131,10 @@ impl Follower {
                 self.update(poller, Some(Source { node: report.node, table, access }));
             }
             if report.is_in_touch {
-                users_lease::extend(&self.node, asked_ns, users_lease::PROXY_LEASE);
+                users_lease::extend(&self.node, asked_ns, PROXY_LEASE);
                 // The report was late, perhaps after a pause. Without a stamp, the next poll is answered at once.
                 let age = Duration::from_nanos(self.node.clock.monotonic_ns() - asked_ns);
-                seen = seen.filter(|_| age + POLL_WAIT < users_lease::PROXY_LEASE);
+                seen = seen.filter(|_| age + POLL_WAIT < PROXY_LEASE);
             }
             let Some(known) = self.upstream.table() else { continue };
             let has_better = !report.is_in_touch && known.members.len() > POLLERS;

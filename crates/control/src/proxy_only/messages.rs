@@ -35,6 +35,8 @@ use crate::pubsub::packed::PackedMessages;
 
 /// A member answers a poll after this time at the latest.
 pub(crate) const POLL_WAIT: Duration = Duration::from_secs(2);
+/// With `acl-strict`, a report lets a proxy serve for this long after its poll. That outlasts this poll and the next.
+pub(crate) const PROXY_LEASE: Duration = Duration::from_secs(5);
 /// The answer to an accepted relay.
 pub(crate) const RELAYED: &[u8] = &[1];
 

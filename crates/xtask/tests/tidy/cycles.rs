@@ -30,7 +30,7 @@ const KNOWN: &[(&str, &str)] = &[
         "config",
         "command_line/backups command_line/import command_line/sentinel_file directives/allowed \
          directives/audit directives/ciphers directives/data_files directives/encodings directives/eviction \
-         directives/feed directives/ignored directives/listeners directives/location directives/notifications \
+         directives/feed directives/ignored directives/listeners directives/location directives/module_defaults directives/notifications \
          directives/observability directives/ports directives/replication directives/search directives/sentinel \
          directives/tls load params settings table users warnings words",
     ),

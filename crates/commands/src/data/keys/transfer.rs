@@ -75,8 +75,8 @@ pub(super) fn restore(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, 
         PayloadError::Value(_) => KeyError::PayloadValue,
     })?;
     let is_too_new = match context.semantics {
-        Semantics::V1 => crate::payload_needs_v2(payload),
-        Semantics::V2 => crate::semantics::payload_needs_v3(payload),
+        Semantics::V1 => rdb::is_redis_8_stream(payload) || rdb::is_module_value(payload),
+        Semantics::V2 => rdb::is_suggestions(payload),
         Semantics::V3 => false,
     };
     if is_too_new || rdb::unsupported_type(payload, k.loaded_types()).is_some() {
