@@ -356,8 +356,12 @@ fn indexes_count_towards_maxmemory_only_by_a_directive() {
     run_all(&mut client, &["CONFIG SET maxmemory-counts-indexes yes"]);
     refuses(&mut client, &document(1500), "OOM");
     run_all(&mut client, &["CONFIG SET maxmemory-policy allkeys-lru", &document(1500)]);
-    let left = total(&mut client, COUNT);
-    assert!((300..1000).contains(&left), "{left}");
+    // Eviction goes on in the background, as after a lower `maxmemory`.
+    let left = wait_for("the end of the eviction", || {
+        let has_ended = server.info("current_eviction_exceeded_time") == "0";
+        Some(total(&mut client, COUNT)).filter(|left| has_ended && *left < 1000)
+    });
+    assert!(left >= 300, "{left}");
     run_all(&mut client, &["CONFIG SET maxmemory-policy noeviction", "FT.DROPINDEX items"]);
     (2000..3000).for_each(|n| run_all(&mut client, &[&document(n)]));
 }
