@@ -34,6 +34,10 @@ pub(crate) async fn run(
     let (node, began, mut work) = (coordinator.sender.node, Instant::now(), Work::Command(raw));
     let mut waiting = None;
     loop {
+        // Check before the first run too: a pop that is sent again has waited already.
+        if let Some(refusal) = refusal(coordinator, &work) {
+            return Ok(refusal);
+        }
         let reply = coordinator.run(&mut work).await?;
         // Leave the line only now, so that the next client sees what this transaction has left.
         drop(waiting.take());
@@ -63,11 +67,17 @@ pub(crate) async fn run(
             () = time_is_up => return Ok(null_array(operation.protocol)),
             () = until_servable(&mut sender, Command { operation, spec, arguments }) => (),
         }
-        if let Some(revoked) = node.clients.revoked(coordinator.client, operation.database, spec, arguments) {
-            (revoked.log)(node.clock.wall_ms());
-            return Ok(error(revoked.error));
-        }
     }
+}
+
+/// The error for a client whose user has lost the permission for its command.
+fn refusal(coordinator: &Coordinator<'_>, work: &Work<'_>) -> Option<Bytes> {
+    let (Work::Command(raw), mut ranges) = (work, ArgumentRanges::default()) else { return None };
+    let (node, operation) = (coordinator.sender.node, coordinator.operation(raw.clone()));
+    let (spec, arguments) = operation.parse(&mut ranges)?;
+    let revoked = node.clients.revoked(coordinator.client, operation.database, spec, arguments)?;
+    (revoked.log)(node.clock.wall_ms());
+    Some(error(revoked.error))
 }
 
 /// Waits until a key may serve the command.
