@@ -21,7 +21,7 @@ const CHECKED_WITHIN: Duration = Duration::from_secs(10);
 impl Run {
     /// Makes a follower differ, and waits until it is fenced. The replicas stay different, so this is the last phase.
     pub(super) async fn diverge(&mut self) -> Result<(), String> {
-        // A replica that has loaded another one's snapshot is an independent witness only after all have agreed in a check.
+        // A replica that has loaded a snapshot of the leader is a witness only after all have agreed in a check.
         time::sleep(CHECKED_WITHIN).await;
         let odd = self.whom(FaultTarget::Follower);
         let reply = self.ask(odd, command(["DEBUG", "SET-LOCAL", "diverged", "yes"])).await?;
