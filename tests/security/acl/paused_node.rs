@@ -2,6 +2,7 @@
 
 use rustix::process::Signal;
 
+use crate::commands::blocking::waiting_clients;
 use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::wire::encode;
 use crate::harness::{Client, Value, wait_for};
@@ -33,4 +34,23 @@ fn a_strict_node_serves_nobody_until_it_has_caught_up() {
     let (nodes, reply) = send_as_deleted_user("acl-strict yes", "CONFIG SET loglevel debug");
     assert!(reply.as_ref().is_none_or(|reply| reply.is_error("CLUSTERDOWN")), "{reply:?}");
     wait_for("a node that serves", || (nodes.client(2).run("PING").text() == "PONG").then_some(()));
+}
+
+#[test]
+fn a_strict_proxy_pops_nothing_until_it_has_caught_up() {
+    let mut nodes = Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}"), "acl-strict yes"]);
+    let master = nodes.master_of(0, "jobs");
+    let (mut admin, proxy) = (nodes.client(master), (master + 1) % 3);
+    wait_for("a user", || (admin.run("ACL SETUSER ann on nopass ~* +@all") == Value::ok()).then_some(()));
+    let mut ann = Client::connect(nodes.proxy_port(proxy));
+    wait_for("a login", || (ann.run("AUTH ann any") == Value::ok()).then_some(()));
+    ann.send(&encode(&["BLPOP", "jobs", "0"].map(str::as_bytes))).expect("it is connected");
+    wait_for("a blocked client", || (waiting_clients(&mut nodes.client(proxy)) > 0).then_some(()));
+    nodes.list[proxy].process().stop();
+    wait_for("the change", || (admin.run("ACL SETUSER ann resetkeys") == Value::ok()).then_some(()));
+    wait_for("a job", || (admin.run("RPUSH jobs x") == Value::Integer(1)).then_some(()));
+    nodes.list[proxy].process().signal(Signal::CONT);
+    let reply = ann.reply().expect("it is answered");
+    assert!(reply.is_error("CLUSTERDOWN") || reply.is_error("NOPERM"), "{reply:?}");
+    wait_for("the job to be left", || (admin.run("LLEN jobs") == Value::Integer(1)).then_some(()));
 }

@@ -24,6 +24,7 @@ use crate::request::UnblockReceiver;
 
 /// The pause after a wait that has failed. The next transaction then waits for the shard.
 const AGAIN_AFTER: Duration = Duration::from_millis(20);
+const CUT_OFF: &str = "CLUSTERDOWN this node was cut off, and acl-strict is set: it does not know the newest users";
 
 /// Runs a blocking command until it has a reply, its timeout passes, or CLIENT UNBLOCK ends it.
 pub(crate) async fn run(
@@ -70,10 +71,13 @@ pub(crate) async fn run(
     }
 }
 
-/// The error for a client whose user has lost the permission for its command.
+/// The error for a client whose user has lost the permission for its command, or may have.
 fn refusal(coordinator: &Coordinator<'_>, work: &Work<'_>) -> Option<Bytes> {
     let (Work::Command(raw), mut ranges) = (work, ArgumentRanges::default()) else { return None };
     let (node, operation) = (coordinator.sender.node, coordinator.operation(raw.clone()));
+    if node.config.current().acl_strict && control::may_have_outdated_users(&node.control) {
+        return Some(error(CUT_OFF));
+    }
     let (spec, arguments) = operation.parse(&mut ranges)?;
     let revoked = node.clients.revoked(coordinator.client, operation.database, spec, arguments)?;
     (revoked.log)(node.clock.wall_ms());
