@@ -77,6 +77,22 @@ fn a_restarted_server_ends_a_login_that_was_revoked_while_it_was_down() {
 }
 
 #[test]
+fn new_servers_change_users_although_one_has_died_right_after_the_first_write() {
+    let _room = Room::take(3);
+    let ports = [(); 3].map(|()| free_port());
+    let lines = format!("initial-members {}\n", ports.map(address).join(" "));
+    let mut nodes = ports.map(|port| launch(port, &lines));
+    // The first server leads within milliseconds, so look more often than `wait_for` does.
+    let has_begun = |node: &mut Server| (0..1000).any(|_| node.process().output().contains("serving_state=Leading"));
+    wait_for("a master", || nodes.iter_mut().any(has_begun).then_some(()));
+    nodes[2].kill();
+    let changes = |port| {
+        Client::try_connect(local(port), TIMEOUT).is_ok_and(|mut client| client.run("ACL SETUSER ann") == Value::ok())
+    };
+    wait_for("a change of the users", || ports[..2].iter().copied().any(changes).then_some(()));
+}
+
+#[test]
 fn a_meet_ends_only_the_logins_that_the_cluster_refuses() {
     let _room = Room::take(3);
     let nodes = [(); 3].map(|()| launch(free_port(), &format!("{USERS}cluster-enabled yes\ncluster-secret shared\n")));

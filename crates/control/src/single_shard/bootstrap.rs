@@ -33,6 +33,7 @@ use crate::quarantine::outdated_sole_voter;
 use crate::single_shard::initial_members::InitialMembers;
 use crate::single_shard::{join, second_master, superseded, voter_set};
 use crate::sole_voter;
+use crate::upgrade::negotiation;
 
 /// The pause between two rounds of requests.
 const ASK_EVERY: Duration = Duration::from_millis(200);
@@ -239,10 +240,15 @@ async fn join_or_bootstrap(
     loop {
         let (mut empty, mut formed, mut silent) = (Vec::new(), Vec::new(), Vec::new());
         for (at, (client, peer)) in listed.all.iter().enumerate().filter(|(at, _)| *at != listed.local_index) {
-            match ask(transport, peer, &Request::Probe).await {
-                Some(Answer::Node { node, group: None }) => empty.push((at, node)),
-                Some(Answer::Node { .. }) => formed.push(peer.clone()),
-                _ => silent.push(client.clone()),
+            let Some(Answer::Node { node: other, group }) = ask(transport, peer, &Request::Probe).await else {
+                silent.push(client.clone());
+                continue;
+            };
+            // Ask BEFORE the group starts. It could not leave the oldest formats if a member died before its answer.
+            negotiation::ask_and_record(node, &[PeerAddress { node: other, ..peer.clone() }]).await;
+            match group {
+                None => empty.push((at, other)),
+                Some(_) => formed.push(peer.clone()),
             }
         }
         // The bootstrapping node may have invited this node meanwhile.

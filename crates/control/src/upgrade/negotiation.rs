@@ -149,7 +149,8 @@ pub(crate) async fn ask_now(node: &ControlPlane) {
     ask_and_record(node, &node.other_nodes()).await;
 }
 
-async fn ask_and_record(node: &ControlPlane, others: &[PeerAddress]) {
+/// Asks these nodes for their formats.
+pub(crate) async fn ask_and_record(node: &ControlPlane, others: &[PeerAddress]) {
     let Some(transport) = node.transport() else { return };
     let answers = ask_each(transport, others, &Request::Formats, ANSWER_WITHIN).await;
     others.iter().zip(answers).for_each(|(other, answer)| record(node, other.node, answer));
