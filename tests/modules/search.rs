@@ -346,6 +346,18 @@ fn what_the_previous_release_cannot_load_needs_the_new_formats() {
 }
 
 #[test]
+fn an_index_cannot_leave_out_existing_keys() {
+    let server = Server::start(&[]);
+    let mut client = server.client();
+    refuses(
+        &mut client,
+        "FT.CREATE new skipinitialscan SCHEMA t TEXT",
+        "SKIPINITIALSCAN of FT.CREATE is not supported",
+    );
+    run_all(&mut client, &["FT.CREATE new PREFIX 1 SKIPINITIALSCAN SCHEMA SKIPINITIALSCAN TEXT"]);
+}
+
+#[test]
 fn indexes_count_towards_maxmemory_only_by_a_directive() {
     let server = Server::start(&["--maxmemory", "2mb"]);
     let mut client = server.client();

@@ -78,8 +78,11 @@ pub(crate) fn plan(
     };
     let mut kept = present.clone();
     kept.forget_changes(earlier, source);
-    for name in kept.conflicts(source).map(<[u8]>::escape_ascii) {
-        let conflict = format!("the search index or alias {name}: {address} has another definition of it");
+    let names = kept.conflicts(source).map(<[u8]>::escape_ascii);
+    let of_names =
+        names.map(|name| format!("the search index or alias {name}: {address} has another definition of it"));
+    let of_dialect = kept.has_dialect_conflict(source).then(|| format!("DEFAULT_DIALECT: {address} has another one"));
+    for conflict in of_names.chain(of_dialect) {
         match existing {
             ExistingKeyPolicy::Refuse => return Err(format!("cannot copy {conflict}. --replace replaces it").into()),
             ExistingKeyPolicy::Keep => left_out.push(conflict),

@@ -101,6 +101,18 @@ impl Catalog {
         }
     }
 
+    /// Refuses a client's FT.CREATE with SKIPINITIALSCAN: FT.DROPINDEX DD would delete the keys that it means to leave
+    /// out. An import drops the option, as Redis does when it loads a file.
+    pub fn refuse_skipped_scan(command: Arguments<'_>) -> Outcome {
+        let is_create = matches!(Change::of(command.name()), Some((Change::Create, _)));
+        if is_create && Definition::skips_initial_scan(command) {
+            return Err(Error::err(
+                "the option SKIPINITIALSCAN of FT.CREATE is not supported: an index has all its keys",
+            ));
+        }
+        Ok(())
+    }
+
     /// Builds a catalog from the result of [`Self::commands`].
     pub fn load(commands: &[impl AsRef<[u8]>]) -> Outcome<Self> {
         Self::default().reload(commands)
@@ -429,6 +441,15 @@ mod tests {
             assert!(!of(&[line]).is_known_to_0_3(), "{line}");
         }
         assert!(!of(&["FT.CREATE i SCHEMA t TEXT", "FT.SYNUPDATE i g a"]).is_known_to_0_3());
+    }
+
+    #[test]
+    fn a_copy_changes_the_dialect_of_other_indexes_only_if_it_wins_conflicts() {
+        let (target, source) = (of(&["FT.CREATE i SCHEMA t TEXT"]), of(&["FT.CONFIG SET DEFAULT_DIALECT 2"]));
+        assert!(target.has_dialect_conflict(&source));
+        assert_eq!([target.with_new(&source), target.with(&source)].map(|all| all.default_dialect()), [1, 2]);
+        assert!(!source.has_dialect_conflict(&target) && !source.has_dialect_conflict(&source));
+        assert_eq!(Catalog::default().with_new(&source).default_dialect(), 2);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use aggregation::Expression;
 use json::JsonPath;
 use module_api::{Args, Error, Outcome};
-use resp::{ArgumentRanges, parse_stored, write_command};
+use resp::{ArgumentRanges, Arguments, parse_stored, write_command};
 
 pub(crate) use self::field::{Field, FieldKind, Location};
 use crate::analysis::{Language, StopWords, lowercase};
@@ -98,6 +98,11 @@ impl Definition {
         let mut command = Vec::new();
         write_command(&mut command, words.map(|(_, word)| word).collect::<Vec<_>>());
         Ok(Self { fingerprint: keyspace::murmur64(&command, 0), command, ..definition })
+    }
+
+    /// Whether an FT.CREATE has the option SKIPINITIALSCAN, which a definition does not keep.
+    pub(crate) fn skips_initial_scan(command: Arguments<'_>) -> bool {
+        Self::default().parse_options(&mut Args::new(command, 2)).is_ok_and(|skipped| !skipped.is_empty())
     }
 
     /// Returns where SKIPINITIALSCAN stands, counted from the end of the command.

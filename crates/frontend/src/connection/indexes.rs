@@ -30,6 +30,9 @@ impl Connection {
     pub(super) async fn change_indexes(&mut self, raw: &[u8]) {
         let mut ranges = ArgumentRanges::default();
         let command = parse_stored(raw, &mut ranges).expect("it was a command that decoded");
+        if let Err(why) = Catalog::refuse_skipped_scan(command) {
+            return self.exchange.reply.raw(&error(why));
+        }
         if let Err(reply) = self.check_key_permissions(command).await {
             return self.exchange.reply.raw(&reply);
         }

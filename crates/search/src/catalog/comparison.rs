@@ -43,6 +43,11 @@ impl Catalog {
         self.differences(other).filter(|name| other.resolve(name).is_some())
     }
 
+    /// Whether `other` would change the default dialect under the queries of this catalog.
+    pub fn has_dialect_conflict(&self, other: &Self) -> bool {
+        !self.is_empty() && other.dialect.is_some() && other.dialect != self.dialect
+    }
+
     /// This catalog with the indexes and aliases of `other`, which wins conflicts. A replaced index keeps its aliases.
     /// Dictionaries get the words of both.
     #[must_use]
@@ -70,7 +75,7 @@ impl Catalog {
     pub fn with_new(&self, other: &Self) -> Self {
         let mut new = other.clone();
         self.conflicts(other).for_each(|name| new.forget(name));
-        new.dialect = self.dialect.or(other.dialect);
+        new.dialect.take_if(|_| self.has_dialect_conflict(other));
         self.with(&new)
     }
 }
