@@ -122,8 +122,8 @@ impl Evictor {
             return;
         }
         // A key frees its share of the indexes too. If that is wrong, the next round corrects it.
-        let (data_bytes, used_bytes) = (shard.used_bytes(), shard.limits.memory.used_bytes());
-        let weight = if settings.maxmemory_counts_indexes { used_bytes.div_ceil(data_bytes).max(1) } else { 1 };
+        let index_bytes = if settings.maxmemory_counts_indexes { search::index_bytes(&data) as u64 } else { 0 };
+        let weight = 1 + index_bytes.div_ceil(shard.applied.data_bytes().max(1));
         while bytes < wanted && payload.len() < BATCH_BYTES_MAX {
             let Some(victim) = self.pool.next(&data, rule, &mut self.random) else { break };
             put_deletion(&mut payload, &victim);
