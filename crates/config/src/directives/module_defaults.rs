@@ -83,7 +83,7 @@ pub(crate) const CF_MAX_EXPANSIONS: Param = Param::new(
         |s, v| s.shard.modules.cuckoo.tables_max = v as u32,
     ),
     "32",
-    "A cuckoo filter with this many tables takes no further items.",
+    "A cuckoo filter with this many tables refuses further commands that add items.",
 );
 
 pub(crate) const TS_DUPLICATE_POLICY: Param = Param::new(
