@@ -97,10 +97,13 @@ fn a_server_that_returns_empty_without_its_initial_members_is_superseded() {
     assert_eq!(await_increment(trio.nodes[master].port), 1);
     trio.nodes[master].kill();
     let sentinel_port = free_port();
-    let arguments = vec!["--sentinel-port".to_owned(), sentinel_port.to_string()];
+    let flags = format!("--sentinel-port {sentinel_port} --admin-port {}", free_port());
+    let arguments = flags.split(' ').map(str::to_owned).collect();
     let empty = Server::launch(CAIRN, trio.nodes[master].port, Directory::new(), arguments);
     await_reply(empty.port, "GET key", "MASTERDOWN");
     await_reply(sentinel_port, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "IDONTKNOW");
+    let (code, output, errors) = Admin::of([&empty]).run("check");
+    assert!(code != 0 && errors.contains("this server has other data"), "{output}{errors}");
 }
 
 #[test]
@@ -153,18 +156,22 @@ fn a_server_that_starts_empty_holds_writes_longer_once_another_looks_for_it() {
 
 #[test]
 fn a_member_that_returns_empty_at_once_acknowledges_no_write() {
-    for was_master in [false, true] {
-        let mut trio = Trio::start(&["--cluster-secret", "shared"]);
+    let secret = &["--cluster-secret", "shared"][..];
+    for (was_master, flags) in [(false, secret), (true, secret), (false, &[]), (true, &[])] {
+        let mut trio = Trio::start(flags);
         wait_for("three voters", || trio.all_vote().then_some(()));
         let master = trio.leader();
         assert_eq!(await_increment(trio.nodes[master].port), 1);
         trio.level();
         let lost = if was_master { master } else { trio.others(master)[0] };
+        let name = format!("@cairn-member-{}\n", trio.nodes[lost].port);
+        let is_announced = || std::fs::read_to_string("/proc/net/unix").expect("Linux").contains(&name);
+        wait_for("the member's name", || (!flags.is_empty() || is_announced()).then_some(()));
         trio.nodes[lost].kill();
-        let arguments = ["--cluster-secret", "shared"].map(str::to_owned).into();
+        let arguments = flags.iter().map(ToString::to_string).collect();
         let empty = Server::launch(CAIRN, trio.nodes[lost].port, Directory::new(), arguments);
         let reply = wait_for("its start", || ask(empty.port, "INCR key").filter(|reply| !reply.is_error("LOADING")));
-        assert!(reply.is_error("MASTERDOWN"), "was the master: {was_master}, {reply:?}");
+        assert!(reply.is_error("MASTERDOWN"), "was the master: {was_master}, {flags:?}, {reply:?}");
     }
 }
 

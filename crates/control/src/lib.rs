@@ -123,7 +123,8 @@ pub use shard_map::ShardMap;
 pub use single_shard::conflict::{Rival, RivalRole};
 pub use single_shard::join::{has_other_shard, invite_peers, leave_and_join, listen_to_peers, starts_on_copy};
 pub use single_shard::second_master::{
-    ignore_other_master, may_have_lost_directory, notify_second_master, recent_rival, record_sought,
+    ignore_other_master, local_member_ports, may_have_lost_directory, notify_second_master, recent_rival,
+    record_expected, record_sought,
 };
 pub use single_shard::state::OpenPort;
 pub use single_shard::voter_set::{chooses_voters, lost_last_replica, remove_server, until_voters_are_odd};

@@ -174,6 +174,16 @@ impl Node {
         !self.control.other_nodes().is_empty()
     }
 
+    /// The client ports of the other servers of this shard, if they must all be on this machine.
+    pub fn local_member_ports(&self) -> std::collections::BTreeSet<u16> {
+        control::local_member_ports(&self.control)
+    }
+
+    /// Records that another server on this machine knows a member at this node's port.
+    pub fn record_expected(&self) {
+        control::record_expected(&self.control);
+    }
+
     /// Waits briefly until the node has all acknowledged changes of the users. Returns whether it has.
     pub async fn confirm_users(&self) -> bool {
         control::confirm_state(&self.control).await

@@ -32,6 +32,7 @@ mod crash_marker;
 mod data_files;
 mod discarded_data;
 mod initial_members;
+mod local_members;
 mod misplaced_data;
 mod net;
 mod next_start;

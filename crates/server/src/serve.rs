@@ -16,6 +16,7 @@ use crate::configured_modules::ConfiguredModules;
 use crate::data_files::{self, GivenDirectives};
 use crate::discarded_data;
 use crate::initial_members;
+use crate::local_members;
 use crate::misplaced_data;
 use crate::net::acceptor::{Acceptor, Ports};
 use crate::net::stream::Socket;
@@ -144,6 +145,7 @@ fn run(
             why = node.failure() => return after_failure(why, &settings),
             () = accept(&mut acceptor, &tls, &admission) => pending().await,
             () = tls.maintain() => pending().await,
+            () = local_members::announce(&node) => pending().await,
             () = systemd::report_status(settings.supervised, || node.check_ready().err().map(|why| why.message().to_owned())) => pending().await,
             why = load_and_announce_ready(&node, config, modules, given, left_at) => ("files cannot be loaded", Some(why)),
         };
@@ -228,6 +230,9 @@ async fn start_node(
     let (node, store) = platform::start(config, member_index, None, opened, tls, audit.trail())?;
     // Hold back clients until it is known whether there are RDB or AOF files to load.
     node.loading().hold();
+    if local_members::is_expected(settings.client_port()) {
+        node.record_expected();
+    }
     discarded_ms.into_iter().for_each(|time_ms| node.record_discarded_data(time_ms));
     node.await_missed_changes().await;
     Ok(Started { node, store: Some(store), left_at })

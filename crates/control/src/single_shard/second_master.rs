@@ -6,6 +6,7 @@
 //! A replica that has lost its master stops only a server that has just started with an empty directory, because that
 //! replica may be long forgotten.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -29,19 +30,42 @@ const NOTIFIED_WITHIN_NS: u64 = 3_000_000_000;
 /// How often a recovered server looks for other survivors.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
-/// Whether this server has just started empty, and may be a master whose replicas have not reached it yet. Replicas
-/// on other machines need a secret or TLS, so a server with neither serves at once.
+/// Whether this server has just started empty, and may be a master whose replicas have not reached it yet. A server
+/// that can have replicas only on its own machine knows whether there are any, and otherwise serves at once.
 pub fn may_have_lost_directory(node: &ControlPlane) -> bool {
     let Some(shard) = node.single_shard() else { return false };
     // The others can supersede this server only once it leads, and a slow disk delays that.
     let Some(since_ns) = shard.bootstrapped_ns.get().map(|at_ns| shard.first_led_ns.get().unwrap_or(at_ns)) else {
         return false;
     };
-    let held_ns = if shard.is_sought.load(Ordering::Relaxed) { NOTIFIED_WITHIN_NS } else { FOUND_WITHIN_NS };
-    node.clock.monotonic_ns().saturating_sub(*since_ns) < held_ns && shard.conflicts.superseding().is_none() && {
-        let settings = node.config.current();
-        !settings.peer_secret().is_empty() || settings.encrypts_peers()
+    let is_expected = shard.is_expected.load(Ordering::Relaxed);
+    let is_sought = is_expected || shard.is_sought.load(Ordering::Relaxed);
+    let held_ns = if is_sought { NOTIFIED_WITHIN_NS } else { FOUND_WITHIN_NS };
+    node.clock.monotonic_ns().saturating_sub(*since_ns) < held_ns
+        && shard.conflicts.superseding().is_none()
+        && (is_expected || may_have_remote_peers(node))
+}
+
+/// Peers on other machines need a secret or TLS.
+fn may_have_remote_peers(node: &ControlPlane) -> bool {
+    let settings = node.config.current();
+    !settings.peer_secret().is_empty() || settings.encrypts_peers()
+}
+
+/// The client ports of the other servers of this shard, if they must all be on this machine.
+pub fn local_member_ports(node: &ControlPlane) -> BTreeSet<u16> {
+    if node.single_shard().is_none() || may_have_remote_peers(node) {
+        return BTreeSet::new();
     }
+    let status = node.home().status();
+    let members = status.voters.values().chain(status.learners.values());
+    let others = members.filter(|member| member.node != node.id() && !member.is_vote_only);
+    others.filter_map(|member| hostport::port(&node.client_address(member))).collect()
+}
+
+/// Records that this server's port is among the [`local_member_ports`] of another server.
+pub fn record_expected(node: &ControlPlane) {
+    node.single_shard().iter().for_each(|shard| shard.is_expected.store(true, Ordering::Relaxed));
 }
 
 /// Records that another server looks for a member at this address.

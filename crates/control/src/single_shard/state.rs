@@ -31,6 +31,8 @@ pub(crate) struct SingleShard {
     pub(crate) first_led_ns: OnceLock<u64>,
     /// Whether another server has looked for a member at this address.
     pub(super) is_sought: AtomicBool,
+    /// Whether a server on this machine knew a member at this port when this process started.
+    pub(super) is_expected: AtomicBool,
     pub(super) open_port: OpenPort,
     /// The peering state that the node was started with. It is held here until it is saved in the node's manifest.
     first_peering: Mutex<Option<Peering>>,
@@ -52,6 +54,7 @@ impl SingleShard {
             bootstrapped_ns: OnceLock::new(),
             first_led_ns: OnceLock::new(),
             is_sought: AtomicBool::new(false),
+            is_expected: AtomicBool::new(false),
             open_port,
             first_peering: Mutex::new(first_peering),
             leader: Mutex::default(),

@@ -11,6 +11,7 @@ use shard::Replica;
 use super::node_calls::responsive_node;
 use super::status::cluster_status;
 use super::{ANSWER_WITHIN, CallResult, ask, shown, step};
+use crate::error_reply::superseded;
 use crate::service::Service;
 
 /// How long a node may take to save its copies.
@@ -18,6 +19,9 @@ const SAVED_WITHIN: std::time::Duration = std::time::Duration::from_secs(1800);
 
 /// Asks the leaders of all shards.
 pub(crate) async fn check(node: &Service, request: CheckRequest) -> CallResult<CheckResult> {
+    if let Some(master) = node.control.superseded_by() {
+        return Err(ErrorLine::err(superseded(&master)));
+    }
     let question = Question::Check(request.clone());
     let (cluster, answers) =
         tokio::join!(cluster_status(node), ask::<CheckResult>(node, |_| true, &question, ANSWER_WITHIN));
