@@ -13,7 +13,7 @@ use crate::args::Args;
 use crate::data::streams;
 use crate::error::{CommandError, TimeoutError};
 use crate::run::run_read;
-use crate::spec::Spec;
+use crate::spec::{KeySpecFlags, Spec};
 
 /// How a command blocks. This is a field of the command's row in the command table.
 #[derive(Clone, Copy, Debug)]
@@ -62,6 +62,14 @@ pub fn wait_of(spec: &Spec, arguments: Arguments<'_>) -> Option<Wait> {
     };
     let timeout = (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms));
     Some(Wait { wants, timeout })
+}
+
+/// The keys that a blocking call waits for. A command such as BLMOVE does not wait for its destination list.
+pub fn waited_keys<'a>(spec: &'a Spec, arguments: Arguments<'a>) -> impl Iterator<Item = &'a [u8]> {
+    let wants_list = spec.waits.is_some_and(|waits| waits.wants == ValueType::List);
+    let is_target = move |number| wants_list && spec.key_use(number, arguments).contains(KeySpecFlags::INSERT);
+    let positions = spec.keys(arguments).into_iter().flatten().enumerate();
+    positions.filter(move |(number, _)| !is_target(*number)).filter_map(move |(_, position)| arguments.get(position))
 }
 
 /// Re-encodes a blocking command with its timeout reduced by `passed`. The timeout stays positive. `None` if the

@@ -88,7 +88,7 @@ mod time;
 pub use args::Args;
 pub use blocking::{
     HasReply, TimeoutPosition, Wait, Waits, block_ms, has_reply, is_null, read_or_wait, servable, shorten_wait,
-    unread_bytes, wait_of, with_bounded_growth, with_fixed_ids,
+    unread_bytes, wait_of, waited_keys, with_bounded_growth, with_fixed_ids,
 };
 pub use cost::{Cost, list_end_bytes};
 pub use data::hashes::{FieldsetCommand, Fieldsets};

@@ -29,7 +29,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use commands::{Growth, KeySpecFlags, Spec};
+use commands::{Growth, Spec};
 use keyspace::ValueType;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply};
 use slot::Slot;
@@ -569,15 +569,10 @@ pub fn is_unblock_reply(reply: &[u8]) -> bool {
     commands::is_null(reply) || errors.iter().any(|error| reply.starts_with(error))
 }
 
-fn for_each_key(command: &BlockedCommand, mut each: impl FnMut(&[u8])) {
+fn for_each_key(command: &BlockedCommand, each: impl FnMut(&[u8])) {
     let mut ranges = ArgumentRanges::default();
     let (spec, arguments) = command.parsed(&mut ranges);
-    let is_target = |number: usize| {
-        command.wants == ValueType::List && spec.key_use(number, arguments).contains(KeySpecFlags::INSERT)
-    };
-    let indexes = spec.keys(arguments).into_iter().flatten().enumerate();
-    // A command such as BLMOVE does not wait for its destination list.
-    indexes.filter(|(number, _)| !is_target(*number)).filter_map(|(_, index)| arguments.get(index)).for_each(&mut each);
+    commands::waited_keys(spec, arguments).for_each(each);
 }
 
 #[cfg(test)]
