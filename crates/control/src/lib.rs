@@ -105,7 +105,7 @@ pub use propagation::topology_changes::{change_topology, change_topology_by};
 pub use propagation::users::{
     are_users_newest, nodes_with_outdated_users, replace_users, users_are_everywhere, users_version,
 };
-pub use propagation::users_lease::may_have_outdated_users;
+pub use propagation::users_lease::{CUT_OFF, is_stopped_by_acl_strict};
 pub use proxy_only::answer::{confirm_state, proxy_only_count};
 pub use proxy_only::table::RouteTable;
 pub use proxy_only::upstream::Upstream;

@@ -401,9 +401,9 @@ impl Frontend {
         agent::serve_reports(&self.service).await;
     }
 
-    /// Whether this node may lack a change of the ACL users, because it was cut off or paused.
-    pub fn may_have_outdated_users(&self) -> bool {
-        control::may_have_outdated_users(&self.service.control)
+    /// Whether `acl-strict` is set, and stops this node from serving now.
+    pub fn is_stopped_by_acl_strict(&self) -> bool {
+        control::is_stopped_by_acl_strict(&self.service.control)
     }
 
     /// The masters that this node knows, for Sentinel clients.

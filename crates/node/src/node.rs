@@ -242,9 +242,9 @@ impl Node {
         self.frontend.serve_reports().await;
     }
 
-    /// Whether this node may lack a change of the ACL users, because it was cut off or paused.
-    pub fn may_have_outdated_users(&self) -> bool {
-        self.frontend.may_have_outdated_users()
+    /// Whether `acl-strict` is set, and stops this node from serving now.
+    pub fn is_stopped_by_acl_strict(&self) -> bool {
+        self.frontend.is_stopped_by_acl_strict()
     }
 
     /// The masters that this node knows, for Sentinel clients.

@@ -77,6 +77,8 @@ pub struct Forwarder {
     pub ending: Option<UnblockReceiver>,
     /// The blocking command takes elements, so it must not run for a client that has left.
     pub pops: bool,
+    /// The blocking command is on its way again, and may have waited already.
+    pub is_resent: bool,
     /// The value of `proxy-timeout`.
     pub timeout: Duration,
     /// The value of `proxy-pipeline-order`.
@@ -188,6 +190,7 @@ impl Forwarder {
     /// Makes new plans for the commands that have not run in a round that has taken this long.
     fn plan_again(&mut self, round: &Round, passed: Duration) {
         let Some(shard_map) = self.node.control.shard_map() else { return };
+        self.is_resent |= round.has_sent || round.must_wait;
         for item in &mut self.forward_queue.items {
             item.plan_again(&shard_map, passed, self.client_context.protocol, self.splits);
             // The client of a pop that has waited may leave while the pop is on its way again, and a later push may

@@ -48,8 +48,8 @@ const FAILED_LOGIN_NS_MAX: u64 = 2_000_000_000;
 pub trait Watcher: 'static {
     /// Returns a snapshot of the masters' current state.
     fn watched(&self) -> SentinelState;
-    /// Whether another process may have changed the ACL users without this one knowing.
-    fn may_have_outdated_users(&self) -> bool;
+    /// Whether `acl-strict` is set, and stops the node from serving now.
+    fn is_stopped_by_acl_strict(&self) -> bool;
     /// Executes a client's request.
     ///
     /// # Errors
@@ -157,7 +157,7 @@ impl<W: Watcher, C: Clock> SentinelServer<W, C> {
             let _ = write(&mut stream, b"-ERR max number of clients reached\r\n").await;
             return;
         }
-        if self.is_cut_off() {
+        if self.watcher.is_stopped_by_acl_strict() {
             // A login without a password, or by a certificate, would outlast the cut. The write does not wait.
             return drop(stream.write_all(format!("-{CUT_OFF}\r\n").as_bytes()).await);
         }
@@ -184,11 +184,6 @@ impl<W: Watcher, C: Clock> SentinelServer<W, C> {
             totals: (self.accepted.get(), self.commands.get()),
             ..self.process.clone()
         }
-    }
-
-    /// Whether `acl-strict` stops the node from serving.
-    fn is_cut_off(&self) -> bool {
-        self.config.current().acl_strict && self.watcher.may_have_outdated_users()
     }
 
     /// Counts a failed login, and returns how long its reply is delayed.
@@ -304,7 +299,7 @@ impl<W: Watcher, C: Clock> Connection<'_, W, C> {
                 Ok(Decoded::Command { consumed }) => {
                     let server = self.server;
                     server.commands.set(server.commands.get() + 1);
-                    let is_cut_off = server.is_cut_off();
+                    let is_cut_off = server.watcher.is_stopped_by_acl_strict();
                     let (watched, process, users) = (server.watcher.watched(), server.process(), server.config.users());
                     let settings = server.config.current();
                     let facts =

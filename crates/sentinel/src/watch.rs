@@ -478,7 +478,7 @@ const SETTINGS: [&str; 7] = [
 
 impl<C: Clock> Watcher for Rc<Watch<C>> {
     /// A Sentinel process shares its users with no other process.
-    fn may_have_outdated_users(&self) -> bool {
+    fn is_stopped_by_acl_strict(&self) -> bool {
         false
     }
 

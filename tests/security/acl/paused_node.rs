@@ -2,7 +2,6 @@
 
 use rustix::process::Signal;
 
-use crate::commands::blocking::waiting_clients;
 use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::wire::encode;
 use crate::harness::{Client, Value, wait_for};
@@ -38,14 +37,26 @@ fn a_strict_node_serves_nobody_until_it_has_caught_up() {
 
 #[test]
 fn a_strict_proxy_pops_nothing_until_it_has_caught_up() {
-    let mut nodes = Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}"), "acl-strict yes"]);
+    revoke_while_the_proxy_is_paused("acl-strict yes", "BLPOP jobs 0");
+}
+
+#[test]
+fn the_master_refuses_a_pop_of_a_proxy_that_has_missed_a_revocation() {
+    // The last list is on another shard.
+    for pop in ["BLPOP jobs 0", "BLMOVE jobs {a} LEFT LEFT 0"] {
+        revoke_while_the_proxy_is_paused("acl-strict no", pop);
+    }
+}
+
+fn revoke_while_the_proxy_is_paused(directive: &str, pop: &str) {
+    let mut nodes = Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}"), directive]);
     let master = nodes.master_of(0, "jobs");
     let (mut admin, proxy) = (nodes.client(master), (master + 1) % 3);
     wait_for("a user", || (admin.run("ACL SETUSER ann on nopass ~* +@all") == Value::ok()).then_some(()));
     let mut ann = Client::connect(nodes.proxy_port(proxy));
     wait_for("a login", || (ann.run("AUTH ann any") == Value::ok()).then_some(()));
-    ann.send(&encode(&["BLPOP", "jobs", "0"].map(str::as_bytes))).expect("it is connected");
-    wait_for("a blocked client", || (waiting_clients(&mut nodes.client(proxy)) > 0).then_some(()));
+    ann.send(&encode(&Vec::from_iter(pop.split(' ').map(str::as_bytes)))).expect("it is connected");
+    wait_for("a blocked client", || (nodes.list[master].info("total_blocking_keys") == "1").then_some(()));
     nodes.list[proxy].process().stop();
     wait_for("the change", || (admin.run("ACL SETUSER ann resetkeys") == Value::ok()).then_some(()));
     wait_for("a job", || (admin.run("RPUSH jobs x") == Value::Integer(1)).then_some(()));

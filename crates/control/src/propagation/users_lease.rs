@@ -21,8 +21,17 @@ const LEASE: Duration = Duration::from_millis(1500);
 pub(crate) const STOPS_WITHIN: Duration = PROXY_LEASE.saturating_add(Duration::from_secs(2));
 const EXTEND_EVERY: Duration = Duration::from_millis(400);
 
+/// The reply to commands while [`is_stopped_by_acl_strict`] holds.
+pub const CUT_OFF: &str = "CLUSTERDOWN this node is cut off from its cluster, and acl-strict is set: it does not know the newest users. \
+     If the majority is lost for good, restart the node without acl-strict";
+
+/// Whether `acl-strict` is set, and stops this node from serving now.
+pub fn is_stopped_by_acl_strict(node: &ControlPlane) -> bool {
+    node.config.current().acl_strict && may_have_outdated_users(node)
+}
+
 /// Whether this node has been cut off from the other nodes, or paused, and has not caught up since.
-pub fn may_have_outdated_users(node: &ControlPlane) -> bool {
+fn may_have_outdated_users(node: &ControlPlane) -> bool {
     node.clock.monotonic_ns() >= node.propagation.users_lease_end_ns.load(Ordering::Acquire)
         && (node.single_shard().is_none() || node.is_replicated_server())
 }

@@ -117,7 +117,7 @@ impl Connection {
         self.take_replies();
         let reply = self.exchange.reply.since(mark);
         let has_data = !reply.starts_with(b"-") && !commands::is_null(reply);
-        if let Some(error) = raw_read.filter(|_| has_data).and_then(|raw| self.session.revoked_read(spec, &raw)) {
+        if let Some(error) = raw_read.filter(|_| has_data).and_then(|raw| self.session.revoked(spec, &raw)) {
             self.exchange.reply.rollback(mark);
             self.exchange.reply.error(error);
         }

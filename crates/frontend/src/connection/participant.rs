@@ -107,6 +107,7 @@ impl Connection {
                 write_waited(&replica.shard, keys, Duration::from_millis(age_ms), &mut self.exchange.reply);
                 Ok(())
             }
+            Step::CheckPermission(raw) => return self.check_permission(&raw),
             Step::AwaitWoken => {
                 self.await_woken().await;
                 self.exchange.reply.integer(0);
@@ -248,6 +249,20 @@ impl Connection {
         replica.shard.batches.stage_step(step, after_ms, &mut self.exchange.staged);
         self.await_replies().await;
         Ok(())
+    }
+
+    /// Checks a blocking command against this node's users. `false`: it is no command, so the connection has to close.
+    fn check_permission(&mut self, raw: &[u8]) -> bool {
+        let mut ranges = ArgumentRanges::default();
+        let Some(spec) = resp::parse_stored(raw, &mut ranges).ok().and_then(|words| commands::resolve(words).ok())
+        else {
+            return false;
+        };
+        match self.session.revoked(spec, raw) {
+            Some(error) => self.exchange.reply.error(&error),
+            None => self.exchange.reply.integer(0),
+        }
+        true
     }
 
     /// Waits until a blocking command could get a reply from one of its keys. `false`: the coordinator has stopped

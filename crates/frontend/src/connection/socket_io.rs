@@ -77,10 +77,7 @@ impl Connection {
         }
         self.exchange.results.clear();
         self.may_disconnect = false;
-        if self.settings.acl_strict
-            && self.mailbox.has_messages()
-            && control::may_have_outdated_users(&self.io.node.control)
-        {
+        if self.mailbox.has_messages() && control::is_stopped_by_acl_strict(&self.io.node.control) {
             return Err(self.give_up("its user may have lost the permission for its messages"));
         }
         self.mailbox.take_messages(&mut self.exchange.reply);

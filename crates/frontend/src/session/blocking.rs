@@ -8,7 +8,6 @@ use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Reply, parse_stored};
 use shard::{STALLED_AFTER_NS, Shard, UnblockOutcome, UnblockReason, WAITERS_OOM, WaiterClaim};
 
-use super::context::CommandContext;
 use super::{Deferred, Exchange, Next, Session};
 use crate::client::registry::{Client, WaitsOn, end_once};
 use crate::invalidations::StaleKeys;
@@ -93,10 +92,14 @@ impl Session {
         Next::Deferred(Deferred::Blocking(Box::new(BlockingCommand { spec, timeout, reads, claim })))
     }
 
-    /// The error that replaces the reply of a blocked read, if the user has lost the permission for the read meanwhile.
-    /// The shard checks blocked writes before they run.
-    pub(crate) fn revoked_read(&self, spec: &Spec, raw: &[u8]) -> Option<String> {
-        revoked_read(&self.node, &self.client, &self.context, spec, raw)
+    /// The error for a command that has waited, if the user has lost the permission for it meanwhile. The shard itself
+    /// checks the writes that are blocked there.
+    pub(crate) fn revoked(&self, spec: &Spec, raw: &[u8]) -> Option<String> {
+        let mut ranges = ArgumentRanges::default();
+        let arguments = parse_stored(raw, &mut ranges).expect("it was a command that decoded");
+        let revoked = self.node.auth.acl_log.revoked(self.client.id, self.context.database_byte(), spec, arguments)?;
+        (revoked.log)(self.node.clock.wall_ms());
+        Some(revoked.error)
     }
 }
 
@@ -119,22 +122,6 @@ impl Unblock {
         let ended = tokio::time::timeout(Duration::from_nanos(2 * STALLED_AFTER_NS), ending).await;
         reply.integer(i64::from(ended == Ok(UnblockOutcome::Yes)));
     }
-}
-
-/// The error that replaces the reply of a blocked read, if the user has lost the permission for the read meanwhile.
-/// The shard checks blocked writes before they run.
-pub(crate) fn revoked_read(
-    node: &Service,
-    client: &Client,
-    context: &CommandContext,
-    spec: &Spec,
-    raw: &[u8],
-) -> Option<String> {
-    let mut ranges = ArgumentRanges::default();
-    let arguments = parse_stored(raw, &mut ranges).expect("it was a command that decoded");
-    let revoked = node.auth.acl_log.revoked(client.id, context.database_byte(), spec, arguments)?;
-    (revoked.log)(node.clock.wall_ms());
-    Some(revoked.error)
 }
 
 pub(super) fn client_unblock(node: &Service, arguments: Arguments<'_>, reply: &mut Reply) -> Next {

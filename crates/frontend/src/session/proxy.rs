@@ -286,6 +286,7 @@ impl Session {
             client_context,
             ending: None,
             pops: false,
+            is_resent: false,
             timeout: Duration::from_millis(settings.proxy_timeout_ms),
             order: settings.proxy_pipeline_order,
             has_waited: self.proxy.has_waited,

@@ -8,10 +8,6 @@ use shard::NOREPLICAS;
 use super::Next;
 use crate::error_reply::superseded;
 
-/// The reply to all commands while `acl-strict` stops the node from serving.
-const CUT_OFF: &str = "CLUSTERDOWN this node is cut off from its cluster, and acl-strict is set: it does not know the newest users. \
-     If the majority is lost for good, restart the node without acl-strict";
-
 const DEBUG_FORBIDDEN: &str = "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run it \
     from a local connection, otherwise you need to set this option in the configuration file, and then restart the server.";
 
@@ -94,7 +90,7 @@ impl fmt::Display for Rejection {
         let line = match self {
             Self::Invalid(error) => return write!(out, "{error}"),
             Self::NotAuthenticated => "NOAUTH Authentication required.",
-            Self::CutOff => CUT_OFF,
+            Self::CutOff => control::CUT_OFF,
             Self::DebugForbidden => DEBUG_FORBIDDEN,
             Self::ModulesForbidden => MODULES_FORBIDDEN,
             Self::MonitorUsesKeys => "ERR Replica can't interact with the keyspace",

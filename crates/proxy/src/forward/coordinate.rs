@@ -71,7 +71,9 @@ impl Forwarder {
         (coordinator.tracks_reads, coordinator.has_waited) = (self.forward_queue.tracks_reads, self.has_waited);
         coordinator.pops = self.pops;
         let result = match (&mut work, &self.ending) {
-            (Work::Command(raw), Some(ending)) => blocking::run(&mut coordinator, raw.clone(), ending.clone()).await,
+            (Work::Command(raw), Some(ending)) => {
+                blocking::run(&mut coordinator, raw.clone(), self.is_resent, ending.clone()).await
+            }
             (work, _) => coordinator.run(work).await,
         };
         report(node, &*self.client, std::mem::take(&mut coordinator.executed)).await;

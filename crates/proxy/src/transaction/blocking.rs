@@ -19,24 +19,27 @@ use super::sender::StepSender;
 use super::step::Step;
 use super::streams::with_streams;
 use super::{Stop, Work};
+use crate::patience::Patience;
 use crate::queue::{error, null_array};
 use crate::request::UnblockReceiver;
 
 /// The pause after a wait that has failed. The next transaction then waits for the shard.
 const AGAIN_AFTER: Duration = Duration::from_millis(20);
-const CUT_OFF: &str = "CLUSTERDOWN this node was cut off, and acl-strict is set: it does not know the newest users";
 
-/// Runs a blocking command until it has a reply, its timeout passes, or CLIENT UNBLOCK ends it.
+/// Runs a blocking command until it has a reply, its timeout passes, or CLIENT UNBLOCK ends it. `is_resent`: the
+/// command may have waited on a master already.
 pub(crate) async fn run(
     coordinator: &mut Coordinator<'_>,
     raw: Bytes,
+    is_resent: bool,
     mut ending: UnblockReceiver,
 ) -> Result<Bytes, Stop> {
-    let (node, began, mut work) = (coordinator.sender.node, Instant::now(), Work::Command(raw));
+    let (node, began, mut work) = (coordinator.sender.node, Instant::now(), Work::Command(raw.clone()));
     let mut waiting = None;
     loop {
-        // Check before the first run too: a pop that is sent again has waited already.
-        if let Some(refusal) = refusal(coordinator, &work) {
+        if (is_resent || waiting.is_some())
+            && let Some(refusal) = refusal(coordinator, &raw).await?
+        {
             return Ok(refusal);
         }
         let reply = coordinator.run(&mut work).await?;
@@ -71,17 +74,35 @@ pub(crate) async fn run(
     }
 }
 
-/// The error for a client whose user has lost the permission for its command, or may have.
-fn refusal(coordinator: &Coordinator<'_>, work: &Work<'_>) -> Option<Bytes> {
-    let (Work::Command(raw), mut ranges) = (work, ArgumentRanges::default()) else { return None };
-    let (node, operation) = (coordinator.sender.node, coordinator.operation(raw.clone()));
-    if node.config.current().acl_strict && control::may_have_outdated_users(&node.control) {
-        return Some(error(CUT_OFF));
+/// The error for a client whose user has lost the permission for its command while it waited. This node may have missed
+/// that change, so the master of the first key checks too.
+async fn refusal(coordinator: &mut Coordinator<'_>, raw: &Bytes) -> Result<Option<Bytes>, Stop> {
+    let node = coordinator.sender.node;
+    if control::is_stopped_by_acl_strict(&node.control) {
+        return Ok(Some(error(control::CUT_OFF)));
     }
-    let (spec, arguments) = operation.parse(&mut ranges)?;
-    let revoked = node.clients.revoked(coordinator.client, operation.database, spec, arguments)?;
-    (revoked.log)(node.clock.wall_ms());
-    Some(error(revoked.error))
+    let operation = &coordinator.operation(raw.clone());
+    let mut ranges = ArgumentRanges::default();
+    let (spec, arguments) = operation.parse(&mut ranges).expect("a blocking command is about data");
+    if let Some(revoked) = node.clients.revoked(coordinator.client, operation.database, spec, arguments) {
+        (revoked.log)(node.clock.wall_ms());
+        return Ok(Some(error(revoked.error)));
+    }
+    let Some(key) = commands::waited_keys(spec, arguments).next() else { return Ok(None) };
+    let patience = Patience::new(coordinator.sender.timeout);
+    loop {
+        let answer = match node.control.shard_map().and_then(|map| map.shard_of(Slot::of_key(key))) {
+            Some(shard) => coordinator.sender.send_all([(shard, Step::CheckPermission(raw.clone()))]).await.remove(0).1,
+            None => Err(Stop::Unavailable(None)),
+        };
+        match answer {
+            // An earlier release does not know the step.
+            Ok(_) | Err(Stop::Unsupported) => return Ok(None),
+            Err(Stop::Refused(refusal)) => return Ok(Some(refusal)),
+            Err(Stop::Unavailable(_)) if !patience.is_over() => patience.pause(node.control.watch_leaders()).await,
+            Err(stop) => return Err(stop),
+        }
+    }
 }
 
 /// Waits until a key may serve the command.

@@ -60,6 +60,8 @@ pub enum Step {
     /// Asks for which of these keys, in any database, a client has been blocked for at least `age_ms`: an array of
     /// them.
     WaitedKeys { keys: Vec<Bytes>, age_ms: u64 },
+    /// Asks whether the client's user may still run this blocking command: 0, or the error for the client.
+    CheckPermission(Bytes),
 }
 
 /// The content of [`Step::Run`].
@@ -174,6 +176,7 @@ impl Field for Step {
             Self::Await { database, keys, raw } => (12_u8, (*database, (keys.clone(), raw.clone()))).put(out),
             Self::AwaitWoken => 13_u8.put(out),
             Self::WaitedKeys { keys, age_ms } => (14_u8, (keys.clone(), *age_ms)).put(out),
+            Self::CheckPermission(raw) => (15_u8, raw.clone()).put(out),
         }
     }
 
@@ -206,6 +209,7 @@ impl Field for Step {
             12 => Self::Await { database: take_database(rest)?, keys: take_field(rest)?, raw: take_field(rest)? },
             13 => Self::AwaitWoken,
             14 => Self::WaitedKeys { keys: take_field(rest)?, age_ms: take_field(rest)? },
+            15 => Self::CheckPermission(take_field(rest)?),
             _ => return None,
         })
     }

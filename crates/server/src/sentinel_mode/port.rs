@@ -33,8 +33,8 @@ impl Watcher for NodeWatcher {
         self.0.watched()
     }
 
-    fn may_have_outdated_users(&self) -> bool {
-        self.0.may_have_outdated_users()
+    fn is_stopped_by_acl_strict(&self) -> bool {
+        self.0.is_stopped_by_acl_strict()
     }
 
     async fn execute(&self, order: SentinelRequest) -> Result<RequestOutcome, String> {

@@ -30,7 +30,7 @@ pub(crate) struct Login {
 impl Login {
     /// Creates the login state of a new connection.
     pub(crate) fn new(node: &Service, client: &Client) -> Self {
-        let is_cut_off = node.config.current().acl_strict && control::may_have_outdated_users(&node.control);
+        let is_cut_off = control::is_stopped_by_acl_strict(&node.control);
         let identity = Identity::first(node, client);
         Self { unconfirmed_version: is_cut_off.then_some(identity.version), identity, is_cut_off, failure_delay: None }
     }
@@ -42,7 +42,7 @@ impl Login {
     /// Checks whether `acl-strict` stops the node. Returns false if the connection has to close, because the client may
     /// have got in without a password, or by its certificate, under users that had been replaced.
     pub(crate) fn renew_contact(&mut self, node: &Service, is_strict: bool) -> bool {
-        self.is_cut_off = is_strict && control::may_have_outdated_users(&node.control);
+        self.is_cut_off = is_strict && control::is_stopped_by_acl_strict(&node.control);
         self.unconfirmed_version
             .take_if(|_| !self.is_cut_off)
             .is_none_or(|version| version == node.config.users_version())
