@@ -175,3 +175,23 @@ fn a_long_pipeline_serves_a_blocked_client_before_its_next_command() {
         assert_eq!(receive(&mut waiter), reply, "{steps:?}");
     }
 }
+
+#[test]
+fn a_node_counts_the_keys_that_its_proxy_clients_wait_for() {
+    let (nodes, sidecar) = cluster_with_sidecar(&[]);
+    check(&mut sidecar.client(), &["XGROUP CREATE {c}stream group $ MKSTREAM => OK"]);
+    let lines = ["BLPOP {b} 0", "BLMOVE {b} {a} LEFT LEFT 0", "XREADGROUP GROUP group me BLOCK 0 STREAMS {c}stream >"];
+    let counts = |node| ["total_blocking_keys", "total_blocking_keys_on_nokey"].map(|field| counter(node, field));
+    let mut workers = lines.map(|line| (sidecar.client(), line));
+    workers.iter_mut().for_each(|(worker, line)| send(worker, &[*line]));
+    wait_for("three blocked clients", || (counter(&sidecar, "blocked_clients") == 3).then_some(()));
+    wait_for("their keys", || (counts(&sidecar) == [2, 1]).then_some(()));
+    drop(workers);
+    wait_for("no keys", || (counts(&sidecar) == [0, 0] && counts(&nodes.list[0]) == [0, 0]).then_some(()));
+
+    // The first node is the master of one of the two keys.
+    let mut workers = ["BLPOP {b} 0", "BLPOP {c} 0"].map(|line| (proxied(&nodes.list[0]), line));
+    workers.iter_mut().for_each(|(worker, line)| send(worker, &[*line]));
+    wait_for("both masters", || nodes.list[..2].iter().all(|node| counts(node)[0] > 0).then_some(()));
+    wait_for("both keys", || (counts(&nodes.list[0]) == [2, 0]).then_some(()));
+}

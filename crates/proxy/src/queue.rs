@@ -124,6 +124,12 @@ impl ForwardQueue {
         self.items.len()
     }
 
+    /// The only command, if it may wait for keys.
+    pub fn blocking_command(&self) -> Option<&[u8]> {
+        let [item] = &self.items[..] else { return None };
+        item.spec.waits.and(item.plan.parts.first()).map(|part| &part.raw[..])
+    }
+
     /// Whether the queue must be forwarded before it takes another command.
     pub fn is_full(&self) -> bool {
         self.bytes >= BYTES_MAX || self.items.len() >= COMMANDS_MAX

@@ -13,6 +13,7 @@ use std::sync::{Arc, OnceLock};
 
 use acl::{User, Users};
 use adapters::Transport;
+use bytes::Bytes;
 use parking_lot::Mutex;
 use platform::{DynStream, HangupProbe};
 use proxy::context::{BackendContext, ClientContext};
@@ -109,6 +110,8 @@ pub(crate) struct Client {
 pub(crate) struct Blocking {
     /// What the client's blocked command waits for.
     pub(crate) waits_on: Mutex<Option<WaitsOn>>,
+    /// The blocking command that the proxy has forwarded, with its database.
+    pub(crate) forwarded: Mutex<Option<(u8, Bytes)>>,
     /// Set from the client's first blocking write or paused command on.
     hangup_probe: OnceLock<HangupProbe>,
 }

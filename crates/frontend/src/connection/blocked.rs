@@ -53,6 +53,7 @@ impl ShownAsBlocked {
 impl Drop for ShownAsBlocked {
     fn drop(&mut self) {
         *self.client.blocking.waits_on.lock() = None;
+        *self.client.blocking.forwarded.lock() = None;
         self.client.summary.lock().waits = false;
         self.clients.waiting.fetch_sub(u64::from(self.client.backend_context.is_none()), Ordering::Relaxed);
     }

@@ -4,13 +4,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use commands::Spec;
 use platform::DynStream;
 use proxy::forward::Forwarder;
 use resp::Reply;
 use shard::{HUNG_UP, UnblockReason};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::timeout;
 
 use super::Connection;
 use super::blocked::ShownAsBlocked;
@@ -61,33 +62,12 @@ impl Connection {
         let ending = Arc::new(ending);
         let waits_on = WaitsOn::Copies(Arc::clone(&ending));
         let blocked = ShownAsBlocked::new(&self.session.client, &self.io.node.clients, waits_on, spec.name);
-        let (mailbox, mut reply) = (Rc::clone(&self.mailbox), Reply::new(protocol));
-        let mut left_at = None;
-        let is_answered = {
-            let running = forwarder.run(0, &mut reply);
-            tokio::pin!(running);
-            loop {
-                let until = left_at.filter(|_| spec.is_write()).map(|at| at + POP_GRACE);
-                let input = mailbox.unless_closed(async {
-                    tokio::select! {
-                        biased;
-                        () = &mut running => Ok(true),
-                        () = async { sleep_until(until.expect("the branch is enabled")).await }, if until.is_some() => Ok(false),
-                        read = self.read_some(stream), if left_at.is_none() => Err(read),
-                    }
-                });
-                match input.await {
-                    Some(Ok(is_answered)) => break is_answered,
-                    Some(Err(Ok(true))) => (),
-                    Some(Err(read)) if self.is_hangup(&read) => {
-                        left_at = Some(Instant::now());
-                        end_once(&ending, UnblockReason::ClientGone);
-                    }
-                    Some(Err(_)) | None => break false,
-                }
-            }
-        };
-        let has_left = left_at.is_some() || self.session.client.is_killed();
+        let command = forwarder.forward_queue.blocking_command().map(Bytes::copy_from_slice);
+        *self.session.client.blocking.forwarded.lock() = command.map(|raw| (self.session.context.database_byte(), raw));
+        let mut reply = Reply::new(protocol);
+        let running = forwarder.run(0, &mut reply);
+        let is_answered = self.await_forwarded(running, spec.is_write(), &ending, stream).await;
+        let has_left = *ending.borrow() == Some(UnblockReason::ClientGone) || self.session.client.is_killed();
         if !is_answered || has_left && is_unblocked_error(reply.as_bytes()) {
             // Dropping the forwarder ends the command.
             drop(forwarder);
@@ -104,6 +84,40 @@ impl Connection {
         self.exchange.reply.raw(reply.as_bytes());
         self.end_forwarding(forwarder, start);
         true
+    }
+
+    /// Waits for a forwarded command, and reads the client's input meanwhile. Unblocks the command if the client closes
+    /// its side. Returns whether the command has a reply.
+    async fn await_forwarded(
+        &mut self,
+        running: impl Future<Output = ()>,
+        pops: bool,
+        ending: &watch::Sender<Option<UnblockReason>>,
+        stream: &mut DynStream,
+    ) -> bool {
+        let mailbox = Rc::clone(&self.mailbox);
+        let answered = async {
+            tokio::pin!(running);
+            loop {
+                let read = tokio::select! {
+                    biased;
+                    () = &mut running => return true,
+                    read = self.read_some(stream) => read,
+                };
+                match read {
+                    Ok(true) => (),
+                    _ if self.is_hangup(&read) => break,
+                    _ => return false,
+                }
+            }
+            end_once(ending, UnblockReason::ClientGone);
+            if pops {
+                return timeout(POP_GRACE, running).await.is_ok();
+            }
+            running.await;
+            true
+        };
+        mailbox.unless_closed(answered).await == Some(true)
     }
 }
 

@@ -12,7 +12,7 @@ use super::node_memory::NodeMemory;
 pub const WAITERS_OOM: &str = "OOM the blocked clients take too much of a node's memory: wait for fewer keys";
 
 /// How often a node holds the bytes of a command that waits.
-const COPIES: usize = 5;
+const COPIES: usize = 6;
 /// What the place in the queue of one key takes.
 const KEY_BYTES: usize = 256;
 /// A command up to this size is neither counted nor refused. `maxclients` bounds those.

@@ -1,8 +1,13 @@
 //! The section Clients of INFO.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
+use keyspace::ValueType;
 use raft::Clock;
+use resp::{ArgumentRanges, parse_stored};
+use slot::Slot;
 
 use super::Lines;
 use crate::service::Service;
@@ -22,7 +27,7 @@ pub(super) fn clients(node: &Service, lines: &mut Lines) {
     lines.add("clients_in_timeout_table", totals.with_timeout);
     let replicas = node.control.replicas();
     let waited = replicas.iter().map(|replica| replica.shard.blocked.waited_keys());
-    let (keys, keys_on_nokey) = waited.fold((0, 0), |sum, keys| (sum.0 + keys.0, sum.1 + keys.1));
+    let (keys, keys_on_nokey) = waited.fold(keys_waited_elsewhere(node), |sum, keys| (sum.0 + keys.0, sum.1 + keys.1));
     lines.add("total_blocking_keys", keys);
     lines.add("total_blocking_keys_on_nokey", keys_on_nokey);
     let popped =
@@ -38,6 +43,27 @@ pub(super) fn clients(node: &Service, lines: &mut Lines) {
     lines.add("paused_reason", reason);
     lines.add("paused_actions", actions);
     lines.add("paused_timeout_milliseconds", pause.map_or(0, |(left, _)| left.as_millis()));
+}
+
+/// For how many keys of other nodes this node's proxy clients wait, and how many of those keys unblock a client when
+/// they are deleted.
+fn keys_waited_elsewhere(node: &Service) -> (usize, usize) {
+    let shard_map = node.control.shard_map();
+    let is_elsewhere = |key: &&[u8]| {
+        let shard = shard_map.as_ref().and_then(|map| map.shard_of(Slot::of_key(key)));
+        !shard.and_then(|shard| node.control.replica_of_shard(shard)).is_some_and(|replica| replica.leads())
+    };
+    let mut ends_on_delete = BTreeMap::<(u8, Bytes), bool>::new();
+    let mut ranges = ArgumentRanges::default();
+    for (database, raw) in node.clients.all().iter().filter_map(|client| client.blocking.forwarded.lock().clone()) {
+        let arguments = parse_stored(&raw, &mut ranges).expect("it was written as a command");
+        let Ok(spec) = commands::resolve(arguments) else { continue };
+        let reads_group = spec.is_write() && spec.waits.is_some_and(|waits| waits.wants == ValueType::Stream);
+        for key in commands::waited_keys(spec, arguments).filter(is_elsewhere) {
+            *ends_on_delete.entry((database, raw.slice_ref(key))).or_default() |= reads_group;
+        }
+    }
+    (ends_on_delete.len(), ends_on_delete.values().filter(|ends| **ends).count())
 }
 
 pub(super) fn proxy(node: &Service, lines: &mut Lines) {
