@@ -26,6 +26,9 @@ use super::settings::Settings;
 use super::table::{integer, text};
 use super::{Config, words};
 
+/// The saved version of a process that saves no users. No version has to wait for it.
+const NEVER_SAVED: u64 = u64::MAX;
+
 const WORDS: &[&str] = &["resetchannels", "allchannels"];
 const DEFAULTS: [PubSubDefault; 2] = [PubSubDefault::ResetChannels, PubSubDefault::AllChannels];
 
@@ -190,7 +193,7 @@ impl UserList {
         });
         Self {
             version: AtomicU64::new(1),
-            saved_version: AtomicU64::new(u64::MAX),
+            saved_version: AtomicU64::new(NEVER_SAVED),
             recorder: Mutex::default(),
             present,
             watchers: Mutex::default(),
@@ -312,7 +315,7 @@ impl Config {
 
     /// Whether the process saves the users for its next start.
     pub fn saves_users(&self) -> bool {
-        self.is_saving_users(u64::MAX)
+        self.shared.users.saved_version.load(Ordering::Relaxed) != NEVER_SAVED
     }
 
     /// Activates what [`Self::shared_users`] has returned in the previous process or on another node, until the node has
