@@ -9,10 +9,11 @@ use std::process::{Child, ChildStdout, Stdio};
 
 use redis::sentinel::{Sentinel, SentinelServerType};
 
-use crate::harness::nodes::Nodes;
+use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::room::Room;
 use crate::harness::server::{CAIRN, FILE, answers, free_port};
 use crate::harness::tools::{python_script, redis_cli};
+use crate::harness::trio::Trio;
 use crate::harness::{Directory, Server, Value, wait_for};
 use crate::operations::admin_cli::Admin;
 
@@ -301,7 +302,7 @@ fn each_shard_of_a_cluster_is_a_master() {
 
 #[test]
 fn dead_masters_are_down_also_for_a_cluster_without_its_majority() {
-    let sentinel_port = format!("sentinel-port {}", crate::harness::nodes::FREE_PORT);
+    let sentinel_port = format!("sentinel-port {FREE_PORT}");
     let mut nodes = Nodes::create_with(3, 0, &[&sentinel_port]);
     let port = nodes.client(0).run("CONFIG GET sentinel-port").elements()[1].text().parse().expect("a port");
     assert_eq!(nodes.client(0).run("CONFIG SET cluster-node-timeout 3000"), Value::ok());
@@ -312,4 +313,18 @@ fn dead_masters_are_down_also_for_a_cluster_without_its_majority() {
         let down: Vec<String> = masters.iter().filter(is_down).map(|master| master.elements()[5].text()).collect();
         nodes.list[1..].iter().all(|dead| down.contains(&dead.port.to_string())).then_some(())
     });
+}
+
+#[test]
+fn a_planned_failover_only_disconnects_a_blocked_client() {
+    for flags in [["--sentinel-port", FREE_PORT], ["--disconnect-when-unavailable", "yes"]] {
+        let trio = Trio::start(&flags);
+        wait_for("three voters", || trio.all_vote().then_some(()));
+        let master = &trio.nodes[trio.leader()];
+        let mut worker = master.client();
+        worker.send(b"BRPOP jobs 0\r\n").expect("the server reads");
+        wait_for("a blocked client", || (master.info("blocked_clients") == "1").then_some(()));
+        assert_eq!(master.client().run("FAILOVER"), Value::ok());
+        assert_eq!(worker.until_closed().expect("the server closes it"), b"", "{flags:?}");
+    }
 }

@@ -195,3 +195,27 @@ fn a_node_counts_the_keys_that_its_proxy_clients_wait_for() {
     wait_for("both masters", || nodes.list[..2].iter().all(|node| counts(node)[0] > 0).then_some(()));
     wait_for("both keys", || (counts(&nodes.list[0]) == [2, 0]).then_some(()));
 }
+
+#[test]
+fn no_element_is_lost_to_a_client_that_is_killed_with_the_push() {
+    let (nodes, sidecar) = cluster_with_sidecar(&[]);
+    let master = &nodes.list[0];
+    for connect in [&|| master.client(), &|| proxied(&nodes.list[1]), &|| sidecar.client()] as [&dyn Fn() -> Client; 3]
+    {
+        let producer = &mut connect();
+        for is_multi in [false, true].repeat(5) {
+            let mut worker = connect();
+            send(&mut worker, &["CLIENT ID"]);
+            let kill = format!("CLIENT KILL ID {}", receive(&mut worker));
+            let mut worker = block(worker, master, "BLPOP {b} 0");
+            let lines = ["MULTI", &kill, "RPUSH {b} job", "EXEC"];
+            let lines = if is_multi { &lines[..] } else { &lines[1..3] };
+            send(producer, lines);
+            lines.iter().for_each(|_| drop(receive(producer)));
+            // In a transaction the push comes first, so the worker may get the element.
+            let is_served = worker.reply().is_ok_and(|reply| !reply.is_error(""));
+            assert!(is_multi || !is_served);
+            check(producer, &[format!("DEL {{b}} => {}", u8::from(!is_served))]);
+        }
+    }
+}

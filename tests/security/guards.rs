@@ -75,6 +75,9 @@ fn check_all_ways(members: &[Server], master: usize) {
         for paused in [port, members[master].port] {
             check_pause(log_in(paused, "default"), port, way, &key);
         }
+        if port != strict.port {
+            check_revocation_in_pause(members[master].port, port, way, &key);
+        }
     }
     fill(
         &mut admin,
@@ -103,14 +106,35 @@ fn check_indexes(port: u16) {
     assert_eq!(ann.run("FT.DROPINDEX own"), Value::ok());
 }
 
+/// Nothing shows that a command is held, so give it the time to run.
+fn let_commands_arrive(port: u16) {
+    let mut idle = Client::try_connect(wire::local(port), Duration::from_millis(150)).expect("it listens");
+    assert!(idle.reply().is_err());
+}
+
+/// Commands that the master has held do not run once their client has lost its permission or its login.
+fn check_revocation_in_pause(master: u16, port: u16, way: &[&str], key: &str) {
+    let (mut operator, mut local) = (log_in(master, "default"), log_in(port, "default"));
+    let before = operator.run(&format!("GET {key}"));
+    for revocation in ["ACL SETUSER held resetkeys", "CLIENT KILL USER held"] {
+        assert_eq!(operator.run("ACL SETUSER held on >secret ~* +@all"), Value::ok());
+        let mut client = log_in(port, "held");
+        assert_eq!(operator.run("CLIENT PAUSE 60000 WRITE"), Value::ok());
+        send(&mut client, way, "INCR", key);
+        let_commands_arrive(port);
+        assert!(!local.run(revocation).is_error(""));
+        assert_eq!(operator.run("CLIENT UNPAUSE"), Value::ok());
+        let said: Vec<Value> = way.iter().map_while(|_| client.reply().ok()).collect();
+        assert_eq!(operator.run(&format!("GET {key}")), before, "{key} after {revocation}: {said:?}");
+    }
+}
+
 fn check_pause(mut operator: Client, port: u16, way: &[&str], key: &str) {
     let before = operator.run(&format!("GET {key}"));
     let mut client = log_in(port, "app");
     assert_eq!(operator.run("CLIENT PAUSE 60000 WRITE"), Value::ok());
     send(&mut client, way, "INCR", key);
-    // Nothing shows that a command is held, so give it the time to run.
-    let mut idle = Client::try_connect(wire::local(port), Duration::from_millis(150)).expect("it listens");
-    assert!(idle.reply().is_err());
+    let_commands_arrive(port);
     assert_eq!(operator.run(&format!("GET {key}")), before, "{key} during a pause");
     assert_eq!(operator.run("CLIENT UNPAUSE"), Value::ok());
     let said = replies(&mut client, way);

@@ -191,7 +191,7 @@ fn stats_hooks(
 
 /// Builds the check that a blocked client passes before its command pops an element.
 fn check_blocked(clients: Arc<Clients>, acl_log: Arc<AclRefusals>) -> Arc<CheckBlocked> {
-    Arc::new(move |client, database, spec, arguments| match clients.get(client)?.kill_if_hung_up() {
+    Arc::new(move |client, database, spec, arguments| match clients.get(client)?.is_gone() {
         true => Some(Revoked::unlogged(HUNG_UP)),
         false => acl_log.revoked(client, database, spec, arguments),
     })

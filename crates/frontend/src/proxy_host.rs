@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use commands::{QueryHost, Spec};
 use platform::tasks::LocalFuture;
 use proxy::context::BackendContext;
-use proxy::host::{BackendClient, ClientHost, ProxyClient};
+use proxy::host::{BackendClient, ClientHost, LoginChange, ProxyClient};
 use raft::Clock;
 use resp::Arguments;
 use shard::{CallLog, NodeSubscribers, PubSubMessage, Revoked, Tally, UnblockReason};
@@ -36,12 +36,20 @@ impl ClientHost for NodeClients {
         self.notifier.tracking.writers.record_link(number, client);
     }
 
+    fn login_change(&self, client: u64) -> Option<LoginChange> {
+        let client = self.clients.get(client)?;
+        if client.is_killed() {
+            return Some(LoginChange::Killed);
+        }
+        self.acl_log.has_outdated_user(&client).then_some(LoginChange::NewRules)
+    }
+
     fn revoked(&self, client: u64, database: u8, spec: &Spec, arguments: Arguments<'_>) -> Option<Revoked> {
         self.acl_log.revoked(client, database, spec, arguments)
     }
 
-    fn kill_if_hung_up(&self, client: u64) -> bool {
-        self.clients.get(client).is_some_and(|client| client.kill_if_hung_up())
+    fn is_gone(&self, client: u64) -> bool {
+        self.clients.get(client).is_some_and(|client| client.is_gone())
     }
 
     fn subscribers(&self) -> Arc<NodeSubscribers> {

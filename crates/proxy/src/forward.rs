@@ -46,6 +46,7 @@ use crate::host::ProxyClient;
 use crate::message::{Run, decode_preconditions};
 use crate::node::ProxyNode;
 use crate::patience::Patience;
+use crate::permission;
 use crate::plan::{Destination, Part};
 use crate::queue::{Effect, ForwardQueue, QueuedForward, error, null_array};
 use crate::request::{End, Outcome, ReplyAllowance, ShardCall, UnblockReceiver};
@@ -179,6 +180,7 @@ impl Forwarder {
                 patience.pause(self.node.control.watch_leaders()).await;
             }
             self.plan_again(&round, begun.elapsed());
+            self.refuse_revoked();
         }
         held_before.into_iter().for_each(|bytes| self.client.record_held_bytes(bytes));
         if self.has_dropped_reply && self.client.is_evicted() {
@@ -200,6 +202,20 @@ impl Forwarder {
                 && let [only] = &mut item.plan.parts[..]
             {
                 only.to = Destination::Coordinator;
+            }
+        }
+    }
+
+    /// Gives an error to the parts that have not run, if the client may no longer run them.
+    fn refuse_revoked(&mut self) {
+        let (client, database) = (self.client.id(), self.client_context.database);
+        let Some(change) = self.node.clients.login_change(client) else { return };
+        for item in &mut self.forward_queue.items {
+            let mut refusal = None;
+            for (part, reply) in item.plan.parts.iter().zip(&mut item.replies).filter(|(_, reply)| reply.is_none()) {
+                refusal =
+                    refusal.or_else(|| permission::refusal_after(change, &self.node, client, database, &part.raw));
+                reply.clone_from(&refusal);
             }
         }
     }

@@ -9,16 +9,27 @@ use shard::{CallLog, NodeSubscribers, PubSubMessage, Revoked, Tally, UnblockReas
 
 use crate::context::BackendContext;
 
+/// What has happened to a client since its session last checked it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoginChange {
+    /// Its connection is about to close, as after CLIENT KILL or ACL DELUSER.
+    Killed,
+    /// Its user may have other rules.
+    NewRules,
+}
+
 /// All clients of the node, which it names by their ids.
 pub trait ClientHost: Send + Sync {
     /// Records for CLIENT TRACKING that a client is about to read these keys.
     fn track_reads(&self, client: u64, keys: &mut dyn Iterator<Item = &[u8]>);
     /// Records for CLIENT TRACKING whose backend connection has this number; `None` when it ends.
     fn record_link(&self, number: u64, client: Option<u64>);
+    /// `None` if the checks of the client's session still hold.
+    fn login_change(&self, client: u64) -> Option<LoginChange>;
     /// Why a client may no longer run a command that has waited; `None` if it still may.
     fn revoked(&self, client: u64, database: u8, spec: &Spec, arguments: Arguments<'_>) -> Option<Revoked>;
-    /// Kills a blocked client if it has closed its socket, even before a read notices that. Returns whether it has.
-    fn kill_if_hung_up(&self, client: u64) -> bool;
+    /// Whether a blocked client was killed. Kills it if it has closed its socket, even before a read notices that.
+    fn is_gone(&self, client: u64) -> bool;
     /// The subscribers that a script's PUBLISH counts.
     fn subscribers(&self) -> Arc<NodeSubscribers>;
 }

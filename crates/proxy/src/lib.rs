@@ -36,6 +36,7 @@ pub mod merge;
 pub mod message;
 mod node;
 mod patience;
+mod permission;
 pub mod plan;
 mod predictor;
 pub mod queue;

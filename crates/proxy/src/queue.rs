@@ -127,7 +127,7 @@ impl ForwardQueue {
     /// The only command, if it may wait for keys.
     pub fn blocking_command(&self) -> Option<&[u8]> {
         let [item] = &self.items[..] else { return None };
-        item.spec.waits.and(item.plan.parts.first()).map(|part| &part.raw[..])
+        item.plan.parts.first().filter(|_| item.spec.waits.is_some()).map(|part| &part.raw[..])
     }
 
     /// Whether the queue must be forwarded before it takes another command.

@@ -183,7 +183,7 @@ impl ShardCall<'_> {
         let may_leave = !self.has_unstored_effect && (id.is_some() || !self.writes);
         let mut extra = ALLOWANCE_PER_MIB * u32::try_from(self.run.commands.len() >> 20).unwrap_or(u32::MAX);
         if self.pops {
-            self.stop_if_hung_up().await;
+            self.stop_if_gone().await;
         }
         let mut answering = send(self.run.encode(), self.usual_wait() + NETWORK_ALLOWANCE + extra);
         let (mut pieces, mut is_first, mut is_blocked) = (Vec::new(), true, false);
@@ -225,16 +225,16 @@ impl ShardCall<'_> {
             }
             let wait = if is_blocked { BLOCKED_ANSWERS_WITHIN } else { self.usual_wait() };
             if !has_replies {
-                self.stop_if_hung_up().await;
+                self.stop_if_gone().await;
             }
             answering = send(Request::Continue { number, wait_ms: millis(wait) }.encode(), wait + NETWORK_ALLOWANCE);
         }
     }
 
-    /// Never completes if the client of a blocking command has closed its socket, because each message tells the leader
+    /// Never completes if the client of a blocking command is gone, because each message tells the leader
     /// that the client is there ([`crate::roll_call`]). The client is killed, so its connection drops the request.
-    async fn stop_if_hung_up(&self) {
-        if self.ending.is_some() && self.node.clients.kill_if_hung_up(self.client) {
+    async fn stop_if_gone(&self) {
+        if self.ending.is_some() && self.node.clients.is_gone(self.client) {
             std::future::pending::<()>().await;
         }
     }

@@ -81,9 +81,11 @@ pub(crate) enum Stop {
     LateShard,
     /// A script needs more than its share of the memory for scripts.
     NeedsMemory,
+    /// A master has held a step during CLIENT PAUSE, and has not run it.
+    Paused,
     /// A script has run with a reply that its command then did not get.
     Mispredicted,
-    /// SCRIPT KILL has ended a script of this client, which gets this error.
+    /// This client gets this error, because SCRIPT KILL has ended its script or it has lost its permission.
     Killed(u64, Bytes),
     /// A group must not commit, because a blocked client has to be served between two members.
     BlockedClient,

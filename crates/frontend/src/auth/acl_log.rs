@@ -117,6 +117,12 @@ impl AclRefusals {
         Some(Revoked { error, log: Box::new(log) })
     }
 
+    /// Whether the client's user has been replaced since its session last loaded it.
+    pub(crate) fn has_outdated_user(&self, client: &Client) -> bool {
+        let (users, known) = (self.config.users(), client.summary.lock().user.clone());
+        known.is_some_and(|known| users.find(known.name()).is_some_and(|user| !Arc::ptr_eq(user, &known)))
+    }
+
     /// Runs ACL LOG.
     pub(crate) fn answer(&self, argument: Option<&[u8]>, now_ms: u64, reply: &mut Reply) {
         self.log.lock().answer(argument, now_ms, reply);

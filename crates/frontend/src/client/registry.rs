@@ -469,6 +469,11 @@ impl Client {
         has_hung_up
     }
 
+    /// Whether nothing may be popped for this blocked client any more, because it was killed or has closed its socket.
+    pub(crate) fn is_gone(&self) -> bool {
+        self.is_killed() || self.kill_if_hung_up()
+    }
+
     /// Whether this is the client of a backend connection of the proxy.
     pub(crate) fn is_backend(&self) -> bool {
         self.backend_context.is_some()

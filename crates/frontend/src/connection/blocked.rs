@@ -17,13 +17,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use platform::DynStream;
+use resp::Mark;
 use shard::{BlockingRead, DEMOTED, Shard, UNBLOCKED, UnblockOutcome, UnblockReason, is_unblock_reply};
 use tokio::sync::watch;
 
 use super::Connection;
 use crate::client::mailbox::Event;
 use crate::client::registry::{Client, Clients, WaitsOn, end_once};
-use crate::error_reply::ErrorKind;
+use crate::error_reply::{ErrorKind, first_unavailable};
+use crate::replication::step_down::disconnects_clients;
 use crate::replication::wait::{CopyCounter, Count, WaitCall};
 use crate::session::{BlockingCommand, NO_APPENDONLY, invalidate_reply, write_count};
 
@@ -130,8 +132,32 @@ impl Connection {
         } else if !is_counted {
             self.session.record.stats.count_waited(&self.io.node, spec, self.exchange.reply.since(mark));
         }
+        if has_data {
+            self.flush_if_killed(stream).await;
+        }
+        if self.hides_failover(begin) {
+            self.exchange.reply.rollback(begin);
+            return false;
+        }
         ErrorKind::of(self.exchange.reply.since(mark)) != Some(ErrorKind::Demoted)
             || self.stays_open_after_demotion(stream).await
+    }
+
+    /// Writes the reply to a pop whose client was killed afterwards. The element would be lost otherwise.
+    pub(super) async fn flush_if_killed(&mut self, stream: &mut DynStream) {
+        if self.session.client.is_killed() {
+            let _ = self.flush(stream).await;
+        }
+    }
+
+    /// Whether the connection closes in place of the reply at `mark`, which says that this node is no working master.
+    /// With Redis Sentinel a blocked client only loses its connection, and a worker of Celery exits at such an error.
+    fn hides_failover(&self, mark: Mark) -> bool {
+        let reply = self.exchange.reply.since(mark);
+        (ErrorKind::of(reply) == Some(ErrorKind::Demoted)
+            || reply.starts_with(b"-") && first_unavailable(reply, &[]).is_some())
+            && !self.session.client.is_backend()
+            && (self.settings.disconnect_when_unavailable || disconnects_clients(&self.io.node))
     }
 
     /// Whether the connection stays open after a wait that ended because the replica no longer leads. As in Valkey, the

@@ -83,6 +83,9 @@ impl Connection {
         let start = self.exchange.reply.len();
         self.exchange.reply.raw(reply.as_bytes());
         self.end_forwarding(forwarder, start);
+        if !reply.as_bytes().starts_with(b"-") {
+            self.flush_if_killed(stream).await;
+        }
         true
     }
 
@@ -96,8 +99,8 @@ impl Connection {
         stream: &mut DynStream,
     ) -> bool {
         let mailbox = Rc::clone(&self.mailbox);
+        tokio::pin!(running);
         let answered = async {
-            tokio::pin!(running);
             loop {
                 let read = tokio::select! {
                     biased;
@@ -112,12 +115,18 @@ impl Connection {
             }
             end_once(ending, UnblockReason::ClientGone);
             if pops {
-                return timeout(POP_GRACE, running).await.is_ok();
+                return timeout(POP_GRACE, &mut running).await.is_ok();
             }
-            running.await;
+            (&mut running).await;
             true
         };
-        mailbox.unless_closed(answered).await == Some(true)
+        if let Some(is_answered) = mailbox.unless_closed(answered).await {
+            return is_answered;
+        }
+        // A client that another one has killed still gets an element that is on its way.
+        let client = &self.session.client;
+        end_once(ending, UnblockReason::ClientGone);
+        pops && client.is_killed() && !client.kill_if_hung_up() && timeout(POP_GRACE, running).await.is_ok()
     }
 }
 

@@ -37,7 +37,7 @@ pub(crate) async fn watch(node: Arc<Service>) {
             led = group;
         } else if led.is_some() && led == group && follows_master(&node) {
             led = None;
-            if has_sentinels(&node) {
+            if disconnects_clients(&node) {
                 tokio::time::sleep(SENTINELS_KNOW_AFTER).await;
                 if home.leads() {
                     continue;
@@ -60,10 +60,13 @@ fn follows_master(node: &Service) -> bool {
         && (node.control.cluster().is_some() || master_address(node).is_some())
 }
 
-fn has_sentinels(node: &Service) -> bool {
-    node.config.current().sentinel_port != 0
-        || node.replication.sentinel_hellos.alive_count(node.clock.monotonic_ns()).is_some()
-        || node.control.home().status().voters.values().any(|voter| voter.is_vote_only)
+/// Whether clients may have found this node through a Sentinel, so that it disconnects them when it steps down.
+pub(crate) fn disconnects_clients(node: &Service) -> bool {
+    let has_sentinels = || {
+        node.replication.sentinel_hellos.alive_count(node.clock.monotonic_ns()).is_some()
+            || node.control.home().status().voters.values().any(|voter| voter.is_vote_only)
+    };
+    node.config.current().sentinel_port != 0 || node.control.cluster().is_none() && has_sentinels()
 }
 
 impl Service {

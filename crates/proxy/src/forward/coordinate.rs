@@ -52,6 +52,7 @@ impl Forwarder {
                 | Stop::NeedsAllKeys
                 | Stop::LateShard
                 | Stop::NeedsMemory
+                | Stop::Paused
                 | Stop::Mispredicted
                 | Stop::BlockedClient,
             ) => Coordinated::Refused(error(TOO_MANY_CONFLICTS)),

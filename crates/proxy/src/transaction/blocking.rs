@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use commands::AcrossShards;
-use raft::Clock;
 use resp::ArgumentRanges;
 use shard::{UNBLOCKED, UnblockReason};
 use slot::Slot;
@@ -20,6 +19,7 @@ use super::step::Step;
 use super::streams::with_streams;
 use super::{Stop, Work};
 use crate::patience::Patience;
+use crate::permission;
 use crate::queue::{error, null_array};
 use crate::request::UnblockReceiver;
 
@@ -82,12 +82,11 @@ async fn refusal(coordinator: &mut Coordinator<'_>, raw: &Bytes) -> Result<Optio
         return Ok(Some(error(control::CUT_OFF)));
     }
     let operation = &coordinator.operation(raw.clone());
+    if let Some(refusal) = permission::refusal(node, coordinator.client, operation.database, raw) {
+        return Ok(Some(refusal));
+    }
     let mut ranges = ArgumentRanges::default();
     let (spec, arguments) = operation.parse(&mut ranges).expect("a blocking command is about data");
-    if let Some(revoked) = node.clients.revoked(coordinator.client, operation.database, spec, arguments) {
-        (revoked.log)(node.clock.wall_ms());
-        return Ok(Some(error(revoked.error)));
-    }
     let Some(key) = commands::waited_keys(spec, arguments).next() else { return Ok(None) };
     let patience = Patience::new(coordinator.sender.timeout);
     loop {

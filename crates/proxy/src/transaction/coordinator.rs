@@ -17,7 +17,9 @@ use super::sender::StepSender;
 use super::step::Step;
 use super::{RUN_TIME_MAX, Stop, Work};
 use crate::encoded::each;
+use crate::node::ProxyNode;
 use crate::patience::Patience;
+use crate::permission;
 use crate::queue::null_array;
 
 /// How long a transaction may be silent before it loses its reservations, and before its locks are resolved without it.
@@ -95,7 +97,7 @@ impl<'a> Coordinator<'a> {
                     node.transactions.mispredictions.fetch_add(1, Ordering::Relaxed);
                     used.has_mispredicted = true;
                 }
-                Err(Stop::LateShard | Stop::NeedsMemory) => (),
+                Err(Stop::LateShard | Stop::NeedsMemory | Stop::Paused) => (),
                 Err(Stop::Conflict) if began.elapsed() < CONFLICTS_TIME_MAX => {
                     node.transactions.conflicts.fetch_add(1, Ordering::Relaxed);
                     conflicts += 1;
@@ -144,9 +146,10 @@ impl<'a> Coordinator<'a> {
                 watch.key_names().try_for_each(|key| executor.attempt.record_key(key))?;
             }
             let (reply, fixed) = executor.run(work, &template, reserves).await?;
-            if self.pops && executor.attempt.sender.node.clients.kill_if_hung_up(self.client) {
+            if self.pops && executor.attempt.sender.node.clients.is_gone(self.client) {
                 return Err(Stop::refused(HUNG_UP));
             }
+            check_permissions(executor.attempt.sender.node, self.client, template.database, work)?;
             (self.spans_shards, committing) = (executor.attempt.spans_shards(), Some(Instant::now()));
             executor.attempt.commit().await?;
             self.filled = std::mem::take(&mut executor.attempt.filled);
@@ -171,5 +174,18 @@ impl<'a> Coordinator<'a> {
         let (run_time, progressed) = (attempt.run_time() + commit_time.unwrap_or_default(), attempt.progressed);
         attempt.end().await;
         (result, run_time, progressed)
+    }
+}
+
+/// Stops an attempt if one of its clients may no longer run its commands.
+fn check_permissions(node: &ProxyNode, client: u64, database: u8, work: &Work<'_>) -> Result<(), Stop> {
+    let check = |client, database, raw: &Bytes| {
+        permission::refusal(node, client, database, raw).map_or(Ok(()), |refusal| Err(Stop::Killed(client, refusal)))
+    };
+    match work {
+        Work::Command(raw) | Work::Multi(raw, _) => check(client, database, raw),
+        Work::Group(members) => {
+            members.iter().try_for_each(|member| check(member.client, member.operation.database, &member.operation.raw))
+        }
     }
 }

@@ -154,7 +154,7 @@ impl<'a> StepSender<'a> {
         };
         match marker.as_deref().and_then(Marker::of) {
             Some(Marker::NotRun(cause)) => Err(not_run(cause)),
-            Some(Marker::Resend(_)) => Err(not_run(b"")),
+            Some(Marker::Resend(_)) => Err(Stop::Paused),
             Some(_) => Err(unknown),
             None if commands::is_null(&reply) => Err(Stop::Conflict),
             None if reply.starts_with(UNKNOWN_COMMAND) || is_status(&reply, UNSUPPORTED) => Err(Stop::Unsupported),

@@ -61,6 +61,7 @@ impl Session {
         }
         subscriber_refusal(&self.subscriptions, spec, exchange.reply.protocol()).map_or(Ok(()), Err)?;
         if self.is_paused(spec, arguments, reading) {
+            self.proxy.resend_after_pause();
             return Err(Stop::Wait(Next::PauseEnd));
         }
         if self.proxy.is_proxy_client() {

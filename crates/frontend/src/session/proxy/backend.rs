@@ -57,6 +57,14 @@ impl ProxyState {
         self.backend_session.iter_mut().for_each(|backend| backend.stop = backend.stop.or(Some(NOT_HERE)));
     }
 
+    /// For a backend session whose next command waits for the end of a pause: has the proxy send it again after that.
+    /// Only the proxy knows whether its client is still logged in then.
+    pub(crate) fn resend_after_pause(&mut self) {
+        if let Some(backend) = self.backend_session.as_mut().filter(|backend| backend.wants_markers) {
+            backend.stop.get_or_insert(RESEND);
+        }
+    }
+
     /// For a backend session: counts the bytes of these replies, and stops the request if one of them is a marker for a
     /// command without a result.
     pub(crate) fn inspect_replies(&mut self, node: &Service, client: &Client, replies: &[u8]) {
@@ -165,7 +173,12 @@ impl Session {
         }
         match arguments.get(1).and_then(|encoded| Step::decode(Bytes::copy_from_slice(encoded))) {
             _ if !self.node.is_serving_from(&self.replica) => NOT_HERE.write(&mut exchange.reply),
-            Some(step) if self.node.pause.holds(|| step.begins_to_write()) => return Next::PauseEnd,
+            Some(step) if self.node.pause.holds(|| step.begins_to_write()) => {
+                if step.begins_to_write() {
+                    self.proxy.resend_after_pause();
+                }
+                return Next::PauseEnd;
+            }
             Some(step) => return Next::Deferred(Deferred::Step(Box::new(step))),
             None => exchange.reply.simple(UNSUPPORTED),
         }
