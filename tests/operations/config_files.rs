@@ -11,7 +11,8 @@ use std::os::unix::net::{UnixDatagram, UnixStream};
 
 use rustix::process::Signal;
 
-use crate::harness::nodes::{FREE_PORT, Nodes};
+use crate::cluster::proxy_only;
+use crate::harness::nodes::{FREE_PORT, Nodes, address};
 use crate::harness::server::{CAIRN, FILE, Process, answers, command, free_port};
 use crate::harness::tools::{Valkey, redis_cli};
 use crate::harness::{Client, Directory, Server, Value, wait_for, wire};
@@ -128,6 +129,21 @@ fn scripts_use_the_same_names_as_clients() {
             matches!(eval(client, &format!("{first} and redis.call('bump','a')")), Value::Integer(n) if n >= count)
         );
     }
+}
+
+#[test]
+fn a_sidecar_discards_a_transaction_whose_command_was_disabled_meanwhile() {
+    let port = free_port();
+    let mut member = Server::launch(CAIRN, port, Directory::new(), vec!["--initial-members".to_owned(), address(port)]);
+    let sidecar = proxy_only::start(&[port], &[]);
+    let mut client = sidecar.client();
+    assert_eq!(["SET a 1", "MULTI", "INCR a"].map(|line| client.run(line).text()), ["OK", "OK", "QUEUED"]);
+    member.kill();
+    fs::write(member.directory().join(FILE), RENAMES[1]).expect("it is the test's");
+    member.restart();
+    wait_for("the new names", || (sidecar.client().run("BUMP b") == Value::Integer(1)).then_some(()));
+    assert!(client.run("EXEC").is_error("EXECABORT"));
+    assert_eq!(client.run("GET a").text(), "1");
 }
 
 #[test]

@@ -362,7 +362,7 @@ impl Connection {
                 true => ARGUMENTS_BYTES_MAX,
                 false => usize::try_from(self.settings.proto_max_bulk_len_bytes).unwrap_or(usize::MAX),
             };
-            self.session.context.renames = Arc::clone(&self.settings.renames);
+            self.session.set_renames(&self.settings.renames);
             self.session.proxy.splits = self.settings.proxy_split_commands;
             self.limits.authenticated = self.session.login.is_authenticated();
             self.update_login_state();

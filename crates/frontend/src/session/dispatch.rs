@@ -12,6 +12,8 @@ pub(super) mod slow_read;
 mod startup;
 mod write;
 
+use std::sync::Arc;
+
 use commands::{CommandError, Handler, Renamed, Renames, Spec};
 use proxy::transaction::step::STEP_COMMAND;
 use resp::{ArgumentRanges, Arguments};
@@ -37,6 +39,15 @@ impl Session {
             self.tracking.forget_caching_choice(&self.multi, self.profile.last_command());
         }
         next
+    }
+
+    /// Takes the names of `rename-command`, which change while a proxy-only node runs. That fails an open transaction,
+    /// because one of its commands may be disabled now.
+    pub(crate) fn set_renames(&mut self, renames: &Arc<Renames>) {
+        if self.context.renames != *renames {
+            self.multi.fail();
+        }
+        self.context.renames = Arc::clone(renames);
     }
 
     fn run_steps(&mut self, sent: Arguments<'_>, reading: &mut ReadAccess<'_>, exchange: &mut Exchange) -> Next {
