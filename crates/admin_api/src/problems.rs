@@ -60,6 +60,15 @@ pub fn missing_redundancy(cluster: &Cluster) -> Option<Problem> {
     of_metadata(cluster).or_else(of_shards).or_else(|| of_metadata_voters(cluster)).or_else(of_cuts)
 }
 
+/// The address of a voter whose disk is full, in a shard that would need it after the loss of another voter.
+pub fn voter_with_full_disk(cluster: &Cluster) -> Option<&str> {
+    cluster.shards.iter().find_map(|shard| {
+        let voters = || shard.replicas.iter().filter(|replica| replica.votes);
+        let full = voters().find(|voter| has_full_disk(cluster, &voter.node))?;
+        (voters().count() > 1).then_some(&*full.address)
+    })
+}
+
 /// Whether waiting would add redundancy: a replica on a node that answers is behind, in a group that has a leader.
 pub fn is_catching_up(cluster: &Cluster) -> bool {
     let led = cluster.shards.iter().chain(&cluster.metadata).filter(|group| !group.leader.is_empty());

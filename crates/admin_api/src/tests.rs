@@ -109,6 +109,8 @@ fn a_voter_with_a_full_disk_makes_no_majority() {
     let advises_stop = |cluster: &Cluster| problems(cluster).iter().any(|it| it.advice.contains("stop that Sentinel"));
     let (whole, mut hurt) = (with_full_sentinel(0), with_full_sentinel(1));
     assert_eq!([0, 1, 2].map(|at| needed_for_majority(&whole, &whole.nodes[at]).len()), [1, 1, 0]);
+    assert_eq!(voter_with_full_disk(&whole), Some(&*whole.nodes[2].address));
+    assert_eq!(voter_with_full_disk(&cluster(0)), None);
     assert!(advises_stop(&whole) && !advises_stop(&hurt));
     assert!(!problems(&hurt)[0].is_outage);
     hurt.shards[0].replicas[2].is_in_touch = false;

@@ -91,6 +91,9 @@ pub(crate) async fn check_redundant(node: &Service) -> CallResult<()> {
     let is_overdue = node.process.uptime_seconds(node.clock.wall_ms()) * 1000 > overdue_ms;
     let is_hopeless =
         is_overdue && cluster.nodes.iter().any(|other| !other.answers) && !admin_api::is_catching_up(&cluster);
+    if let Some(address) = admin_api::voter_with_full_disk(&cluster).filter(|_| !is_overdue) {
+        return Err(ErrorLine::err(format!("the disk of {address} is full")));
+    }
     admin_api::missing_redundancy(&cluster)
         .filter(|_| !is_hopeless)
         .map_or(Ok(()), |problem| Err(ErrorLine::err(problem.text)))
