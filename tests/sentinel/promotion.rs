@@ -134,7 +134,7 @@ fn await_round(master: &Server) {
     wait_for("a round", || (uptime() > before + 3).then_some(()));
 }
 
-pub(super) fn wipe(server: &mut Server) {
+pub(crate) fn wipe(server: &mut Server) {
     server.kill();
     std::fs::remove_dir_all(server.directory().join("data")).expect("the server has created it");
 }

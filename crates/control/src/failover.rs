@@ -6,4 +6,5 @@ pub(crate) mod promotion;
 pub(crate) mod sentinels;
 pub(crate) mod state;
 pub(crate) mod successor;
+pub(crate) mod tls_ports;
 mod unreachable;

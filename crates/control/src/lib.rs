@@ -73,6 +73,7 @@ pub use failover::sentinels::{
     Votes, can_acknowledge, count_votes, has_answered, node_answers, replace_leader, sentinel_ports, take_leadership,
 };
 pub use failover::successor::choose_successor;
+pub use failover::tls_ports::tls_address;
 pub use identity::duplicates::held_back_address;
 pub use identity::local_node::ManifestStore;
 pub use identity::manifest::Peering;

@@ -1,10 +1,11 @@
 //! Masters, replicas and Sentinels that connect to each other with TLS.
 
 use super::Authority;
+use crate::harness::room::Room;
 use crate::harness::server::{CAIRN, FILE, free_port};
-use crate::harness::{Directory, Server, wait_for};
+use crate::harness::{Directory, Server, Value, wait_for};
 use crate::operations::admin_cli::Admin;
-use crate::sentinel::promotion::await_reply;
+use crate::sentinel::promotion::{await_reply, wipe};
 
 /// Starts a process with these ports and these further lines in its file.
 fn launch(authority: &Authority, [port, tls_port]: [u16; 2], lines: &str, arguments: &[&str]) -> Server {
@@ -57,4 +58,25 @@ fn a_stray_sentinel_without_a_tls_port_is_reported() {
         assert!(!second.client().run(&line).is_error(""), "{line}");
     }
     Admin::of([&master]).await_status(5, &format!("is not watched by the Sentinel 127.0.0.1:{}", second.port));
+}
+
+#[test]
+#[ignore = "needs OpenSSL"]
+fn a_sentinel_finds_the_tls_port_of_a_server_that_has_both_ports() {
+    let _room = Room::take(3);
+    let authority = Authority::new();
+    let [first, second] = [(); 2].map(|()| [free_port(), free_port()]);
+    let mut master = launch(&authority, first, "", &[]);
+    let _replica = launch(&authority, second, &format!("replicaof 127.0.0.1 {}", first[1]), &[]);
+    let monitor = format!("sentinel monitor shop 127.0.0.1 {} 1", first[1]);
+    let sentinel = launch(&authority, [free_port(), free_port()], &monitor, &["--sentinel"]);
+    await_reply(sentinel.port, "SENTINEL CKQUORUM shop", "OK ");
+    await_reply(master.port, "INFO replication", &format!("port={},", second[0]));
+
+    wipe(&mut master);
+    master.relaunch();
+    let port_of_master = || sentinel.client().run("SENTINEL GET-MASTER-ADDR-BY-NAME shop");
+    let expected = Value::Array(vec![Value::bulk("127.0.0.1"), Value::bulk(&second[1].to_string())]);
+    wait_for("the new master", || (port_of_master() == expected).then_some(()));
+    assert_eq!(sentinel.client().run("SENTINEL REPLICAS shop").elements().len(), 1);
 }

@@ -14,6 +14,7 @@ use raft::{Clock, Member, NodeId, PeerAddress, ReplicaId, Status};
 use crate::control_plane::ControlPlane;
 use crate::failover::profile::{DEFAULT_PRIORITY, Profile};
 use crate::failover::promotion::forget_ended_promotions;
+use crate::failover::tls_ports;
 use crate::failover::unreachable::UnreachableLeader;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::messages::{Answer, Request};
@@ -35,7 +36,11 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
         let before = home.status();
         let asked = shard_peers(&node);
         let profiles = ask_each(&transport, &asked, &Request::Profile, ANSWER_WITHIN);
-        let (answers, is_memory_tight) = tokio::join!(profiles, health::poll(&node, &transport, ANSWER_WITHIN));
+        let (answers, is_memory_tight, ()) = tokio::join!(
+            profiles,
+            health::poll(&node, &transport, ANSWER_WITHIN),
+            tls_ports::poll(&node, &transport, &asked, ANSWER_WITHIN)
+        );
         let profile_count = answers.iter().filter(|answer| matches!(answer, Some(Answer::Profile(_)))).count();
         let profile = |answer| if let Answer::Profile(profile) = answer { profile } else { Profile::default() };
         let round = asked.iter().zip(answers).map(|(other, answer)| (other.node, answer.map(profile)));
@@ -153,10 +158,11 @@ impl ControlPlane {
         overridden(known, &host, port)
     }
 
-    /// Whether `client_address` is the member's announced client address or its real one.
+    /// Whether `client_address` is the member's announced client address, its TLS address, or its real one.
     pub fn is_at(&self, member: &Member, client_address: &str) -> bool {
         let (host, peer_port) = split(&member.peer_address);
         self.client_address(member) == client_address
+            || tls_ports::tls_address(self, member).is_some_and(|address| address == client_address)
             || peer_port.checked_sub(PEER_PORT_OFFSET).is_some_and(|port| hostport::join(host, port) == client_address)
     }
 }

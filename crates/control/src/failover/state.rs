@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use raft::{Clock, GroupId, NodeId};
 
 use crate::failover::profile::{DEFAULT_PRIORITY, Profile};
+use crate::failover::tls_ports::TlsPorts;
 use crate::peer::announced::Sentinels;
 
 /// A member that has been silent for longer than this cannot become the next leader. The heartbeat interval is shorter.
@@ -23,6 +24,7 @@ pub(crate) struct FailoverState {
     pub(super) promotions: Promotions,
     /// The Sentinel addresses of other nodes.
     pub(super) sentinels: Mutex<Sentinels>,
+    pub(super) tls_ports: TlsPorts,
 }
 
 impl FailoverState {

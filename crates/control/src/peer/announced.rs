@@ -15,12 +15,16 @@ pub(crate) type AllAnnounced = Arc<BTreeMap<NodeId, Announced>>;
 /// The pseudo listener name under which a node announces its `sentinel-port`, without a host. No real listener can have
 /// this name.
 pub(crate) const SENTINEL: &str = "(sentinel)";
+/// The pseudo listener name under which a server outside of a cluster announces its `tls-port`, without a host.
+pub(crate) const TLS: &str = "(tls)";
 
 /// The addresses that this node announces.
 pub(crate) fn local(settings: &Settings) -> Announced {
     let listeners = settings.listeners.iter().map(|listener| (listener.name.clone(), listener.announced.clone()));
-    let sentinel = Member { host: String::new(), port: settings.sentinel_port };
-    listeners.chain((sentinel.port != 0).then(|| (SENTINEL.to_owned(), sentinel))).collect()
+    let has_other_port = settings.cluster_enabled || settings.replication.announce_port != 0;
+    let ports = [(SENTINEL, settings.sentinel_port), (TLS, if has_other_port { 0 } else { settings.tls_port })];
+    let open = ports.into_iter().filter(|(_, port)| *port != 0);
+    listeners.chain(open.map(|(name, port)| (name.to_owned(), Member { host: String::new(), port }))).collect()
 }
 
 /// The last announced Sentinel address of each other node.

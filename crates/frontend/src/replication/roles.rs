@@ -3,6 +3,7 @@
 //! A node reports itself as a master only if it leads with a valid lease, so a partitioned leader does not. The master
 //! lists the replicas that answer it.
 
+use adapters::Transport;
 use raft::{Clock as _, Member};
 use resp::Reply;
 
@@ -49,10 +50,21 @@ pub(crate) fn is_master(node: &Service) -> bool {
 
 /// The leader's client address, if this node does not lead and knows the leader.
 pub(crate) fn master_address(node: &Service) -> Option<String> {
+    address_for(node, Transport::Plain, &master(node)?)
+}
+
+/// Where a client with this transport reaches another member, if that is known.
+fn address_for(node: &Service, transport: Transport, member: &Member) -> Option<String> {
+    match transport {
+        Transport::Tls => control::tls_address(&node.control, member),
+        _ => Some(node.control.client_address(member)),
+    }
+}
+
+fn master(node: &Service) -> Option<Member> {
     let (control, status) = (&node.control, node.control.home().status());
     let is_master = |leader: &Member| !leader.is_vote_only && control.may_serve_in(leader, status.term);
-    let leader = status.leader.as_ref().filter(|leader| leader.node != control.id() && is_master(leader));
-    leader.map(|leader| control.client_address(leader))
+    status.leader.as_ref().filter(|leader| leader.node != control.id() && is_master(leader)).cloned()
 }
 
 impl Replication {
@@ -66,8 +78,8 @@ impl Replication {
         }
     }
 
-    /// Determines the node's current role and offset.
-    pub(crate) fn of(node: &Service) -> Self {
+    /// Determines the node's current role and offset, for a client with this transport.
+    pub(crate) fn of(node: &Service, transport: Transport) -> Self {
         let (home, status) = (node.control.home(), node.control.home().status());
         let (is_halted, settings) = (node.halt_reason().is_some(), node.config.current());
         let priority = if is_halted || home.shard.checks.is_fenced() { 0 } else { settings.replication.priority };
@@ -83,16 +95,15 @@ impl Replication {
         // then it is not a master.
         let is_read_only = node.is_serving() && home.shard.follows_source();
         let role = if is_master(node) && !is_read_only {
-            let replica = |(member, silent_seconds): (Member, u64)| Replica {
-                address: node.control.client_address(&member),
-                offset: home.matched_index(member.node),
-                silent_seconds,
+            let replica = |(member, silent_seconds): (Member, u64)| {
+                let address = address_for(node, transport, &member)?;
+                Some(Replica { address, offset: home.matched_index(member.node), silent_seconds })
             };
             let consumers = node.replication.consumers.shown(node.clock.wall_ms());
             let heard = home.heard().into_iter().filter(|(member, _)| !member.is_vote_only);
-            Role::Master(heard.map(replica).collect(), consumers)
+            Role::Master(heard.filter_map(replica).collect(), consumers)
         } else {
-            let master = master_address(node);
+            let master = master(node).and_then(|master| address_for(node, transport, &master));
             let is_up = master.is_some() && home.is_in_touch();
             Role::Slave { master, is_up, silent_seconds: home.silent_seconds(), copying: None }
         };

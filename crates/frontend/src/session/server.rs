@@ -167,7 +167,7 @@ fn role(node: &Service, client: &Client, routing: &Routing, proxy: &ProxyState, 
     if let Some(adapter) = &routing.snapshot().adapter {
         return adapter.role(client.transport, &Facts::of(&node.control), reply);
     }
-    Replication::of(node).write(reply);
+    Replication::of(node, client.transport).write(reply);
 }
 
 /// Runs SHUTDOWN. Acknowledged writes are already in the log, so SAVE and NOSAVE only decide whether an RDB file is

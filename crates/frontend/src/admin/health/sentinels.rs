@@ -113,7 +113,7 @@ fn of_sentinel_secret(node: &Service) -> Option<Problem> {
 fn unreached_by_sentinel(node: &Service) -> Option<String> {
     let address = report(node, UNREACHED)?;
     let (home, status) = (node.control.home(), node.control.home().status());
-    let is_running = |voter: &Member| node.control.client_address(voter) == address && home.hears(voter.replica);
+    let is_running = |voter: &Member| node.control.is_at(voter, &address) && home.hears(voter.replica);
     (home.leads() && status.voters.values().any(is_running)).then_some(address)
 }
 

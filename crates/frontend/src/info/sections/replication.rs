@@ -19,7 +19,7 @@ pub(super) fn replication(node: &Service, lines: &mut Lines) {
             let replication = adapter.replication_lines(lines.asker.transport, &Facts::of(&node.control));
             lines.text.push_str(&with_consumers(replication, &consumers));
         }
-        None => lines.text.push_str(&with_consumers(Replication::of(node).lines(), &consumers)),
+        None => lines.text.push_str(&with_consumers(Replication::of(node, lines.asker.transport).lines(), &consumers)),
     }
     if !lines.asker.is_proxy_client && node.config.current().replication.min_replicas().is_some() {
         lines.add("min_slaves_good_slaves", node.good_replica_count(&home));

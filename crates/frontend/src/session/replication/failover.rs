@@ -244,7 +244,10 @@ fn begin_or_abort(node: &Arc<Service>, call: FailoverArgs) -> Result<(), ErrorLi
         }
         None => None,
         Some((host, port)) => {
-            let is_meant = |member: &&Member| is_at(&control.client_address(member), host, *port);
+            let is_meant = |member: &&Member| {
+                let addresses = [Some(control.client_address(member)), control::tls_address(control, member)];
+                addresses.iter().flatten().any(|address| is_at(address, host, *port))
+            };
             let target = replicas.iter().find(is_meant);
             let target = target.ok_or("ERR FAILOVER target HOST and PORT is not a replica.")?;
             if !home.status().voters.contains_key(&target.replica) && !control::chooses_voters(control) {
