@@ -8,11 +8,11 @@ use crate::harness::trio::Trio;
 use crate::harness::{Client, Directory, Server, TIMEOUT, Value, wait_for, wire};
 use crate::operations::admin_cli::Admin;
 
-/// Gives a server another `masterauth` from its next start on.
-fn spoil_masterauth(server: &Server) {
+/// Gives a server another secret in this directive from its next start on.
+fn spoil(server: &Server, directive: &str) {
     let file = server.directory().join(FILE);
     let text = std::fs::read_to_string(&file).expect("its configuration file");
-    std::fs::write(&file, text + "masterauth outdated\n").expect("the test's directory is writable");
+    std::fs::write(&file, format!("{text}{directive} outdated\n")).expect("the test's directory is writable");
 }
 
 #[test]
@@ -29,11 +29,12 @@ fn the_status_of_both_masters_has_what_the_sentinels_know() {
 
     second.kill();
     wipe(&mut first);
+    spoil(&first, "cluster-secret");
     first.restart();
     Admin::of([&first]).await_status(5, "lacks the data of the master that its Sentinels know");
 
     assert_eq!(await_increment(first.port), 1);
-    spoil_masterauth(&second);
+    spoil(&second, "masterauth");
     second.relaunch();
     await_reply(second.port, "ROLE", "master");
     let admin = Admin::of([&second]);
@@ -195,4 +196,31 @@ fn a_superseded_server_saves_the_writes_that_it_has_acknowledged_before_it_joins
     std::fs::copy(empty.directory().join("data").join(name), directory.join("data/dump.rdb")).expect("the file");
     let reader = Server::launch(CAIRN, free_port(), directory, Vec::new());
     await_reply(reader.port, "GET acknowledged", "yes");
+}
+
+#[test]
+fn a_master_that_has_lost_the_user_of_its_replicas_acknowledges_no_write() {
+    let _room = Room::take(2);
+    let login = "masteruser copier\nmasterauth secret\n";
+    let mut first = start(login, &[]);
+    await_reply(first.port, "ACL SETUSER copier on >secret +psync +replconf +ping", "OK");
+    let second = start(&format!("{login}replicaof 127.0.0.1 {}\n", first.port), &[]);
+    for count in [1, 2] {
+        assert_eq!(await_increment(first.port), count);
+        await_value(second.port, &count.to_string());
+    }
+    wipe(&mut first);
+    first.relaunch();
+    let reply = wait_for("its start", || ask(first.port, "INCR key").filter(|reply| !reply.is_error("LOADING")));
+    assert!(reply.is_error("MASTERDOWN"), "{reply:?}");
+}
+
+#[test]
+fn the_peer_port_of_a_server_that_has_started_empty_serves_no_sidecar() {
+    let server = Server::start(&["--cluster-secret", "shared"]);
+    wait_for("the peer port", || std::net::TcpStream::connect(wire::local(server.port + 10000)).ok());
+    let flags = format!("--proxy-for 127.0.0.1:{} --cluster-secret shared --proxy-timeout 1000", server.port);
+    let sidecar = Server::launch(CAIRN, free_port(), Directory::new(), flags.split(' ').map(str::to_owned).collect());
+    assert!(wait_for("a reply", || ask(sidecar.port, "SET key 1")).is_error(""));
+    assert_eq!(server.client().run("EXISTS key"), Value::Integer(0));
 }

@@ -12,8 +12,8 @@ use anyhow::{Context as _, anyhow};
 use node::config::{Config, Settings};
 use node::{
     AuditTrail, CpuTimes, DiskSpace, DynClock, DynLogStore, DynTransport, Formats, LocalReplicas, LogBounds,
-    ManifestStore, Network, Node, NodeThread, Notes, OpenCrashMarker, OpenPort, OsThreads, Peering, Peers, Serving,
-    Start, System,
+    ManifestStore, Network, Node, NodeThread, Notes, OpenCrashMarker, OpenPort, OsThreads, PeerAccess, Peering, Peers,
+    Serving, Start, System,
 };
 use raft::NodeId;
 use rpc::{PeerLinks, RpcConfig};
@@ -231,18 +231,18 @@ fn on_demand_port(settings: &Settings, tls: Tls) -> (OpenPort, mpsc::Receiver<Tc
     let (opened, later) = mpsc::channel(ON_DEMAND_SOCKETS_MAX);
     let (addresses, backlog) = (settings.bind.clone(), settings.tcp_backlog);
     let known = std::sync::Mutex::new(None);
-    let open = move |port: u16| {
+    let open = move |port: u16, access| {
         let mut known = known.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        if *known == Some(port) {
-            return Ok(());
+        if *known != Some(port) {
+            let listeners = listen::open(&addresses, "cluster-port", port, backlog);
+            for listener in listeners.map_err(|why| io::Error::other(why.to_string()))? {
+                opened.try_send(listener).map_err(|_| io::Error::other("too many addresses in bind"))?;
+            }
+            *known = Some(port);
         }
-        let listeners =
-            listen::open(&addresses, "cluster-port", port, backlog).map_err(|why| io::Error::other(why.to_string()))?;
-        for listener in listeners {
-            opened.try_send(listener).map_err(|_| io::Error::other("too many addresses in bind"))?;
+        if access == PeerAccess::Full {
+            tls.gain_peers();
         }
-        *known = Some(port);
-        tls.gain_peers();
         Ok(())
     };
     (Box::new(open), later)

@@ -184,7 +184,7 @@ impl Host {
             },
             audit: Arc::default(),
             ask_disk_space: Box::new(|| None),
-            open_port: Box::new(|_| Err(std::io::Error::other("the simulation has no ports"))),
+            open_port: Box::new(|_, _| Err(std::io::Error::other("the simulation has no ports"))),
             peering: None,
         };
         let node = Node::start(start).map_err(|why| format!("a node did not start: {why}"))?;

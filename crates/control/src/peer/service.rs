@@ -94,7 +94,9 @@ async fn store(node: &ControlPlane, group: GroupId, index: u64) -> Answer {
 impl PeerService for Peers {
     fn serve(&self, from: NodeId, class: Class, message: Bytes) -> impl Future<Output = Bytes> + Send {
         // Steps that must happen in arrival order happen here, before the first await.
-        let work = if class == Class::Publish && from.is_proxy_only() {
+        let work = if second_master::refuses(&self.node, class, &message) {
+            Work::Answered(Bytes::new())
+        } else if class == Class::Publish && from.is_proxy_only() {
             Work::Boxed(answer::pubsub(&self.node, from, message))
         } else if class == Class::Publish {
             Work::Boxed(broadcast::serve(&self.node.network.broadcast, from, &message))

@@ -134,6 +134,7 @@ fn bootstrap_alone(node: &Arc<ControlPlane>, client_port: u16) -> io::Result<Ide
     let identity = bootstrap(node, vec![(node.id(), String::new(), format!("127.0.0.1:{client_port}"))], 0);
     node.local.save_identity(&identity)?;
     node.expect_single_shard().bootstrapped_ns.get_or_init(|| node.clock.monotonic_ns());
+    second_master::listen_to_former_members(node);
     Ok(identity)
 }
 

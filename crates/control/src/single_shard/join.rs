@@ -12,6 +12,7 @@
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use platform::DynLogStore;
@@ -24,6 +25,7 @@ use crate::not_done::NotDone;
 use crate::peer::addresses::{PeerTransport, any_node_at};
 use crate::peer::messages::{Answer, Identity, Request};
 use crate::peer::request::ask;
+use crate::single_shard::state::PeerAccess;
 use crate::single_shard::voter_choice::needs_vote_only_member;
 use crate::single_shard::voter_set::inspect_members;
 
@@ -39,11 +41,13 @@ pub fn starts_on_copy(node: &ControlPlane) -> bool {
     node.local.identity().is_some_and(|identity| node.quarantine.acknowledged.is_copied(identity.group))
 }
 
-fn open_port(node: &ControlPlane) -> io::Result<()> {
+pub(super) fn open_port(node: &ControlPlane, access: PeerAccess) -> io::Result<()> {
     let port = node.config.current().on_demand_peer_port();
     let too_high = || io::Error::other("port + 10000 exceeds 65535, so there is no port for other servers");
     let shard = node.single_shard().ok_or_else(|| io::Error::other("it has no shard of its own"))?;
-    (shard.open_port)(port.ok_or_else(too_high)?)
+    // Restrict the port BEFORE it opens.
+    shard.is_port_restricted.store(access == PeerAccess::Restricted, Ordering::Release);
+    (shard.open_port)(port.ok_or_else(too_high)?, access)
 }
 
 /// Opens the peer port until the next start. `host` is the host at which the asking server has reached this one.
@@ -59,7 +63,7 @@ pub fn listen_to_peers(node: &ControlPlane, host: &str) -> Result<(), NotDone> {
         return Err("servers on different machines need the same masterauth, which this one does not have".into());
     }
     if node.process.member_index.is_none() {
-        open_port(node)?;
+        open_port(node, PeerAccess::Full)?;
     }
     Ok(())
 }
@@ -104,7 +108,7 @@ pub async fn has_other_shard(node: &ControlPlane, peer: &str) -> Option<bool> {
 /// # Errors
 /// If the other server cannot be reached. Then nothing has changed.
 pub async fn leave_and_join(node: &ControlPlane, peer: String, host: String) -> Result<(), NotDone> {
-    open_port(node)?;
+    open_port(node, PeerAccess::Full)?;
     let transport = node.transport().ok_or("this server is not ready yet")?;
     if !matches!(ask(transport, &any_node_at(&peer), &Request::Probe).await, Some(Answer::Node { .. })) {
         return Err(format!(
@@ -141,7 +145,7 @@ pub(crate) async fn begin(node: &ControlPlane, store: &DynLogStore, first: Optio
         store.submit_and_wait(group, LogChange::Forget).await?;
         node.local.change_manifest(|local| local.peering.iter_mut().for_each(|peering| peering.abandoned = None))?;
     }
-    open_port(node)
+    open_port(node, PeerAccess::Full)
 }
 
 /// Asks for admission until a group admits this node. Stores the identity of the new replica in the manifest, and

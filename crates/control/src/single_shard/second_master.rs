@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use raft::{Clock as _, Group, GroupId, Member, PeerAddress};
+use bytes::Bytes;
+use raft::{Class, Clock as _, Group, GroupId, Member, PeerAddress};
 
 use crate::control_plane::ControlPlane;
 use crate::peer::addresses::{PeerTransport, any_node_at};
@@ -19,6 +20,8 @@ use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask;
 use crate::single_shard::conflict::{Rival, RivalRole};
 use crate::single_shard::initial_members::InitialMembers;
+use crate::single_shard::join;
+use crate::single_shard::state::PeerAccess;
 use crate::sole_voter;
 
 /// For this long after its bootstrap, a server yields to a replica.
@@ -44,6 +47,30 @@ pub fn may_have_lost_directory(node: &ControlPlane) -> bool {
     node.clock.monotonic_ns().saturating_sub(*since_ns) < held_ns
         && shard.conflicts.superseding().is_none()
         && (is_expected || may_have_remote_peers(node))
+}
+
+/// On a server that has just started empty: opens the peer port, if the server may have had replicas. They may
+/// be unable to log in on its client port, because their user was stored with the data.
+pub(super) fn listen_to_former_members(node: &ControlPlane) {
+    let settings = node.config.current();
+    let has_certificate = settings.encrypts_peers() && !settings.tls.cert_file.is_empty();
+    let is_replicated = has_certificate || !settings.cluster_secret.is_empty() || !settings.masterauth.is_empty();
+    if is_replicated
+        && settings.replicaof.is_none()
+        && node.local.manifest().peering.is_none()
+        && let Err(why) = join::open_port(node, PeerAccess::Restricted)
+    {
+        tracing::debug!("the peer port stays closed: {why}");
+    }
+}
+
+/// Whether the peer port refuses this message. Until a client has sent SHARDJOIN, it takes only
+/// [`Request::SecondMaster`].
+pub(crate) fn refuses(node: &ControlPlane, class: Class, message: &Bytes) -> bool {
+    if !node.single_shard().is_some_and(|shard| shard.is_port_restricted.load(Ordering::Acquire)) {
+        return false;
+    }
+    class != Class::Control || !matches!(Request::decode(message), Some(Request::SecondMaster { .. }))
 }
 
 /// Peers on other machines need a secret or TLS.

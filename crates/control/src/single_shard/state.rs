@@ -16,7 +16,16 @@ use crate::single_shard::conflict::Conflicts;
 const APPLICANTS_MAX: usize = 64;
 
 /// Opens the peer port with this number, if it is not open yet.
-pub type OpenPort = Box<dyn Fn(u16) -> io::Result<()> + Send + Sync>;
+pub type OpenPort = Box<dyn Fn(u16, PeerAccess) -> io::Result<()> + Send + Sync>;
+
+/// Why a server opens its peer port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerAccess {
+    /// It has started empty, and lets other servers tell it that they have the data.
+    Restricted,
+    /// It has peers, or is about to.
+    Full,
+}
 
 /// The state that the modules in `single_shard/` maintain.
 pub(crate) struct SingleShard {
@@ -34,6 +43,8 @@ pub(crate) struct SingleShard {
     /// Whether a server on this machine knew a member at this port when this process started.
     pub(super) is_expected: AtomicBool,
     pub(super) open_port: OpenPort,
+    /// Whether the peer port is open only with [`PeerAccess::Restricted`].
+    pub(super) is_port_restricted: AtomicBool,
     /// The peering state that the node was started with. It is held here until it is saved in the node's manifest.
     first_peering: Mutex<Option<Peering>>,
     /// The node that leads the group, as far as this node knows.
@@ -56,6 +67,7 @@ impl SingleShard {
             is_sought: AtomicBool::new(false),
             is_expected: AtomicBool::new(false),
             open_port,
+            is_port_restricted: AtomicBool::new(false),
             first_peering: Mutex::new(first_peering),
             leader: Mutex::default(),
             leader_version: watch::Sender::new(0),

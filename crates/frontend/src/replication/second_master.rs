@@ -1,5 +1,5 @@
 //! Lets a server reach a second master at the address of a silent member (`single_shard/second_master.rs` in the crate
-//! `control`). A server that has lost its directory has no open peer port, so it first gets SHARDJOIN LISTEN on its
+//! `control`). A server that has lost its directory may have no open peer port, so it gets SHARDJOIN LISTEN on its
 //! client port.
 
 use std::collections::BTreeSet;
@@ -69,18 +69,18 @@ async fn notify(node: &Service, member: &Member) -> Duration {
     if control::notify_second_master(&node.control, member).await {
         return CHECK_EVERY;
     }
-    match open_peer_port(node, member).await {
-        Ok(()) => (),
-        Err(why) if is_refusal(&why) => return PAUSE_AFTER_REFUSAL,
-        Err(_) => return CHECK_EVERY,
-    }
+    // A server that refuses the login may have opened its peer port by itself.
+    let pause = match open_peer_port(node, member).await {
+        Err(why) if why.kind() == io::ErrorKind::ConnectionRefused => return CHECK_EVERY,
+        Err(why) if is_refusal(&why) => PAUSE_AFTER_REFUSAL,
+        _ => CHECK_EVERY,
+    };
     let notified = async {
         while !control::notify_second_master(&node.control, member).await {
             sleep(CHECK_EVERY / 10).await;
         }
     };
-    drop(timeout(LINKED_WITHIN, notified).await);
-    CHECK_EVERY
+    timeout(LINKED_WITHIN, notified).await.map_or(pause, |()| CHECK_EVERY)
 }
 
 async fn open_peer_port(node: &Service, member: &Member) -> io::Result<()> {
@@ -94,8 +94,8 @@ fn is_refusal(why: &io::Error) -> bool {
     matches!(error, Some(resp_client::Error::Refused(line)) if !line.starts_with("LOADING"))
 }
 
-/// Tries `masterauth`, and then this server's own `requirepass`. The first may be only the secret of peers, or may have
-/// missed a change of the password.
+/// Tries `masterauth`, and then the user `default` with this server's own `requirepass`. The first may be only the secret
+/// of peers, may have missed a change of the password, or may belong to a user that the other server has lost.
 async fn log_in(node: &Service, member: &Member) -> io::Result<SourceLink> {
     let settings = node.config.current();
     let open = |login| async move {
@@ -106,8 +106,9 @@ async fn log_in(node: &Service, member: &Member) -> io::Result<SourceLink> {
         Ok(_) => settings.masterauth.is_empty(),
         Err(why) => why.kind() != io::ErrorKind::ConnectionRefused,
     };
-    if !may_lack_login || settings.requirepass.is_empty() {
+    let password = if settings.requirepass.is_empty() { &settings.masterauth } else { &settings.requirepass };
+    if !may_lack_login || password.is_empty() {
         return first;
     }
-    open(Login { user: String::new(), password: settings.requirepass.clone() }).await.or(first)
+    open(Login { user: String::new(), password: password.clone() }).await.or(first)
 }
