@@ -144,10 +144,14 @@ fn lose_reply(trio: &mut Trio, master: usize, entry: usize, element: &[u8]) -> C
 }
 
 /// Returns a client for each of these lists of two elements, whose BLPOP has run after the client's node was stopped. A
-/// master pops nothing for the blocked clients of a silent node, so CLIENT PAUSE holds the commands instead.
+/// master pops nothing for the blocked clients of a silent node, so an endless script holds the commands instead.
 fn pop_for_stopped_node(trio: &mut Trio, master: usize, entry: usize, keys: &[String]) -> Vec<Client> {
     let mut direct = trio.nodes[master].client();
-    check(&mut direct, &["CLIENT PAUSE 60000 WRITE => OK"]);
+    check(&mut direct, &["CONFIG SET busy-reply-threshold 60000 => OK"]);
+    let mut script = trio.nodes[master].client();
+    // In a transaction the script has no trial run as a read.
+    send(&mut script, &["MULTI", "INCR held", "EVAL while(true)do(redis.call)([[ping]])end 0", "EXEC"]);
+    wait_for("a running script", || (direct.run("FUNCTION STATS").elements()[1] != Value::Null).then_some(()));
     // This key shows in the master's count of input bytes when the command has arrived.
     let long_key = "k".repeat(1 << 20);
     let input_bytes = || counter(&trio.nodes[master], "total_net_input_bytes");
@@ -159,7 +163,7 @@ fn pop_for_stopped_node(trio: &mut Trio, master: usize, entry: usize, keys: &[St
     };
     let clients = keys.iter().map(pop).collect();
     trio.nodes[entry].process().stop();
-    check(&mut direct, &["CLIENT UNPAUSE => OK"]);
+    check(&mut direct, &["SCRIPT KILL => OK"]);
     for key in keys {
         wait_for("the pop", || (direct.run(&format!("LLEN {key}")) == Value::Integer(1)).then_some(()));
     }
