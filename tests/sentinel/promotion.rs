@@ -339,7 +339,8 @@ fn a_sentinel_with_its_own_user_changes_the_master() {
     assert_eq!(operator.run("CONFIG SET replica-priority 0"), Value::ok());
     assert_eq!(operator.run("FAILOVER"), Value::ok());
     operator.until_closed().expect("the old master closes the connection");
-    assert_eq!((first.info("role"), first.info("raft_term")), ("master".to_owned(), (term + 1).to_string()));
+    wait_for("the next master", || (first.info("role") == "master").then_some(()));
+    assert_eq!(first.info("raft_term"), (term + 1).to_string());
 
     await_reply(sentinel.port, &check, "replica-priority");
     assert!(sentinel.client().run(&fail_over).is_error("NOGOODSLAVE"));
