@@ -13,6 +13,8 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::{fs, io};
 
+use acl::Users;
+
 use super::atomic_file::replace;
 use super::files::{self, Disk, Files};
 use super::load::load_file;
@@ -35,8 +37,10 @@ pub fn rewrite(path: &Path, original: &[u8], settings: &Settings, others: &dyn F
         let differs = |param: &&Param| param.value(&starts_with) != param.value(settings);
         let overruled: Vec<&Param> = params().filter(differs).collect();
         if overruled.is_empty() {
-            let has_users = starts_with.users.with_requirepass(&settings.requirepass)
-                == settings.users.with_requirepass(&settings.requirepass);
+            // A file cannot say whether `default` follows `requirepass`, or only has the same password.
+            let password = &settings.requirepass;
+            let applied = |users: &Users| users.clone().reconcile_requirepass(password).with_requirepass(password);
+            let has_users = applied(&starts_with.users) == applied(&settings.users);
             // An included file may define further users.
             let is_same = has_users || !settings.aclfile.is_empty();
             return is_same.then_some(text).ok_or_else(|| "a start would not have the present users".to_owned());

@@ -140,7 +140,7 @@ pub(super) fn lines(settings: &Settings) -> Vec<Vec<u8>> {
 pub(super) struct UserList {
     /// Increases with every change.
     version: AtomicU64,
-    /// The last version that the process has saved for its next start; `u64::MAX` if it saves none.
+    /// The last version that the process has saved for its next start; [`NEVER_SAVED`] if it saves none.
     saved_version: AtomicU64,
     /// `None` in a process without a data directory.
     recorder: Mutex<Option<Recorder>>,

@@ -188,3 +188,11 @@ fn users_are_written_as_lines_that_define_them() {
     let none = Settings { aclfile: "users.acl".to_owned(), ..Settings::clone(&config.current()) };
     assert!(!rewritten(&text, &none).contains("user ann"), "they are in the aclfile");
 }
+
+#[test]
+fn a_default_user_with_the_password_of_requirepass_is_written() {
+    let users = file("user default on >lost ~* +@all\n").unwrap().settings.users.with_edited_requirepass(b"back");
+    let text = "requirepass back\n";
+    let written = rewritten(text, &Settings { users, ..file(text).unwrap().settings });
+    assert!(Config::new(file(&written).unwrap().settings, None, false).users().default_user().accepts(b"back"));
+}
