@@ -219,3 +219,17 @@ fn no_element_is_lost_to_a_client_that_is_killed_with_the_push() {
         }
     }
 }
+
+#[test]
+fn client_unblock_comes_before_the_next_push() {
+    let (nodes, sidecar) = cluster_with_sidecar(&[]);
+    let (mut worker, producer) = (sidecar.client(), &mut sidecar.client());
+    send(&mut worker, &["CLIENT ID"]);
+    let unblock = format!("CLIENT UNBLOCK {}", receive(&mut worker));
+    for _ in 0..50 {
+        worker = block(worker, &nodes.list[0], "BLPOP {b} 0");
+        send(producer, &[&*unblock, "RPUSH {b} job", "DEL {b}"]);
+        assert_eq!([(); 3].map(|()| receive(producer)), ["1", "1", "1"]);
+        worker.reply().expect("it is unblocked");
+    }
+}

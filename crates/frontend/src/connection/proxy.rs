@@ -9,7 +9,7 @@ use commands::Spec;
 use platform::DynStream;
 use proxy::forward::Forwarder;
 use resp::Reply;
-use shard::{HUNG_UP, UnblockReason};
+use shard::{HUNG_UP, UnblockReason, is_unblock_reply};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -79,6 +79,10 @@ impl Connection {
             return false;
         }
         drop(blocked);
+        if !is_unblock_reply(reply.as_bytes()) {
+            // A CLIENT UNBLOCK that waits for the outcome has come too late.
+            ending.send_replace(None);
+        }
         self.session.audit_deferred_reply(reply.as_bytes());
         let start = self.exchange.reply.len();
         self.exchange.reply.raw(reply.as_bytes());

@@ -7,6 +7,8 @@ use commands::Spec;
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Reply, parse_stored};
 use shard::{STALLED_AFTER_NS, Shard, UnblockOutcome, UnblockReason, WAITERS_OOM, WaiterClaim};
+use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::{Deferred, Exchange, Next, Session};
 use crate::client::registry::{Client, WaitsOn, end_once};
@@ -40,11 +42,12 @@ pub(crate) struct DeferredRead {
     pub(crate) untracked: Option<StaleKeys>,
 }
 
-/// A deferred CLIENT UNBLOCK. The target client's blocking command is in a log entry that is not applied yet.
-pub(crate) struct Unblock {
-    client: Arc<Client>,
-    shard: Arc<Shard>,
-    leaving: UnblockReason,
+/// A deferred CLIENT UNBLOCK. It is not known yet whether the target client gets an element first.
+pub(crate) enum Unblock {
+    /// The client's command is in a log entry that is not applied yet.
+    InFlight { client: Arc<Client>, shard: Arc<Shard>, leaving: UnblockReason },
+    /// The proxy has forwarded the command. Its connection clears the reason if the command gets data after all.
+    Forwarded(Arc<watch::Sender<Option<UnblockReason>>>),
 }
 
 impl Session {
@@ -104,23 +107,33 @@ impl Session {
 }
 
 impl Unblock {
-    /// Waits until the entry in flight is applied, and unblocks the client if it is still blocked then.
+    /// Waits for the outcome, and replies whether the client was unblocked.
     pub(super) async fn finish(self, reply: &mut Reply) {
-        let Self { client, shard, leaving } = self;
-        let ending = async {
-            loop {
-                let advanced = shard.applied.advanced();
-                tokio::pin!(advanced);
-                advanced.as_mut().enable();
-                match shard.unblock(client.id, leaving) {
-                    UnblockOutcome::NotYet => advanced.await,
-                    ended => return ended,
-                }
+        // Within this time any entry in flight has an outcome, except a very large one.
+        let within = Duration::from_nanos(2 * STALLED_AFTER_NS);
+        let is_unblocked = match self {
+            Self::InFlight { client, shard, leaving } => {
+                timeout(within, unblock_after_apply(&client, &shard, leaving)).await == Ok(UnblockOutcome::Yes)
+            }
+            Self::Forwarded(ending) => {
+                drop(timeout(within, ending.closed()).await);
+                ending.borrow().is_some()
             }
         };
-        // Within this time any entry in flight has an outcome, except a very large one.
-        let ended = tokio::time::timeout(Duration::from_nanos(2 * STALLED_AFTER_NS), ending).await;
-        reply.integer(i64::from(ended == Ok(UnblockOutcome::Yes)));
+        reply.integer(i64::from(is_unblocked));
+    }
+}
+
+/// Waits until the entry in flight is applied, and unblocks the client if it is still blocked then.
+async fn unblock_after_apply(client: &Client, shard: &Shard, leaving: UnblockReason) -> UnblockOutcome {
+    loop {
+        let advanced = shard.applied.advanced();
+        tokio::pin!(advanced);
+        advanced.as_mut().enable();
+        match shard.unblock(client.id, leaving) {
+            UnblockOutcome::NotYet => advanced.await,
+            ended => return ended,
+        }
     }
 }
 
@@ -148,11 +161,16 @@ pub(super) fn client_unblock(node: &Service, arguments: Arguments<'_>, reply: &m
     match waits_on {
         WaitsOn::Key(shard) => match shard.unblock(client.id, leaving) {
             UnblockOutcome::NotYet => {
-                return Next::Deferred(Deferred::Unblock(Box::new(Unblock { client, shard, leaving })));
+                return Next::Deferred(Deferred::Unblock(Box::new(Unblock::InFlight { client, shard, leaving })));
             }
             ended => reply.integer(i64::from(ended == UnblockOutcome::Yes)),
         },
-        WaitsOn::Copies(ending) => reply.integer(i64::from(end_once(&ending, leaving))),
+        WaitsOn::Copies(ending) => match end_once(&ending, leaving) {
+            true if client.blocking.forwarded.lock().is_some() => {
+                return Next::Deferred(Deferred::Unblock(Box::new(Unblock::Forwarded(ending))));
+            }
+            has_ended => reply.integer(i64::from(has_ended)),
+        },
     }
     Next::Command
 }
