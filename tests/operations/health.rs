@@ -17,6 +17,7 @@ use crate::harness::nodes::{FREE_PORT, Nodes, address};
 use crate::harness::server::{FILE, Process, free_port};
 use crate::harness::trio::Trio;
 use crate::harness::{Server, Value, wait_for};
+use crate::sentinel::promotion::wipe;
 
 fn trio() -> (Trio, Admin) {
     let trio = Trio::start(&["--admin-port", FREE_PORT, "--http-port", FREE_PORT, "--enable-debug-command", "yes"]);
@@ -175,6 +176,19 @@ fn a_master_without_file_descriptors_hands_over() {
     let _waiting = trio.nodes[leader].client();
     trio.write_somewhere(&trio.others(leader), &[b"SET", b"key", b"value"]);
     admin.await_status(5, "open files");
+}
+
+#[test]
+fn servers_that_have_returned_empty_before_a_recovery_join_the_survivor() {
+    let (mut trio, _) = trio();
+    let survivor = trio.leader();
+    let (admin, lost) = (Admin::of([&trio.nodes[survivor]]), trio.others(survivor));
+    // The survivor still leads for a moment, and so admits them to the group that it cannot continue.
+    lost.iter().for_each(|node| wipe(&mut trio.nodes[*node]));
+    lost.into_iter().for_each(|node| trio.nodes[node].relaunch());
+    admin.await_status(6, "has lost its majority");
+    admin.does("recover --force");
+    admin.await_well();
 }
 
 #[test]

@@ -24,6 +24,7 @@ use shard::Replica;
 use tokio::sync::mpsc;
 
 use crate::control_plane::ControlPlane;
+use crate::lifecycle::Failure;
 use crate::peer::addresses::{PeerTransport, any_node_at};
 use crate::peer::messages::{Answer, Identity, Request};
 use crate::peer::request::ask;
@@ -150,7 +151,7 @@ fn spawn_tasks(
     tasks::spawn(second_master::watch_survivors(Arc::clone(node), group.clone(), transport.clone()));
     tasks::spawn(join::watch_admission(Arc::clone(node), group.clone(), transport.clone()));
     if let Some(listed) = listed {
-        tasks::spawn(ask_to_become_voter(group.clone(), listed, transport));
+        tasks::spawn(ask_to_become_voter(Arc::clone(node), group.clone(), listed, transport));
     }
     tasks::spawn(voter_set::keep(Arc::clone(node), group.clone()));
 }
@@ -334,7 +335,7 @@ async fn ask_to_join(
 }
 
 /// Makes sure that a learner becomes a voter, even if the leader that added it is gone.
-async fn ask_to_become_voter(group: Group, listed: InitialMembers, transport: PeerTransport) {
+async fn ask_to_become_voter(node: Arc<ControlPlane>, group: Group, listed: InitialMembers, transport: PeerTransport) {
     let mut status = group.status();
     loop {
         tokio::time::sleep(ASK_TO_BECOME_VOTER_EVERY).await;
@@ -349,11 +350,23 @@ async fn ask_to_become_voter(group: Group, listed: InitialMembers, transport: Pe
         // all listed nodes.
         let request = Request::Join { member: group.me().clone() };
         for peer in now.leader.iter().map(Member::address).chain(listed.others()) {
-            if let Some(Answer::Accepted(_)) = join::ask_leader(&transport, &peer, &request).await {
+            if let Some(Answer::Accepted(identity)) = join::ask_leader(&transport, &peer, &request).await {
+                let is_recovered = identity.is_some_and(|new| new.group.recoveries_since(group.id()).is_some());
+                if is_recovered && status.borrow().voters.is_empty() {
+                    return restart_empty(&node, peer.address);
+                }
                 break;
             }
         }
     }
+}
+
+/// Gives up a fresh replica that has got no entry, because `survivor` has continued its group after a recovery. The
+/// next process asks for another one.
+fn restart_empty(node: &ControlPlane, survivor: String) {
+    let cleared = node.local.change_manifest(|manifest| manifest.shards.clear());
+    let failure = cleared.map_or_else(|why| Failure::Fatal(why.to_string()), |()| Failure::Superseded(survivor));
+    node.process.lifecycle.fail(failure);
 }
 
 /// On the leader: promotes the fresh replicas of nodes in `initial-members` to voters, one after the other, as long as
