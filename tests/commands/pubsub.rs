@@ -234,6 +234,17 @@ fn replicas_tell_their_own_subscribers_what_happens_to_keys() {
 }
 
 #[test]
+fn a_client_gets_its_own_message_before_it_unsubscribes() {
+    let server = Server::start(&[]);
+    for last in ["UNSUBSCRIBE", "RESET"] {
+        let mut client = server.client();
+        client.send(format!("HELLO 3\r\nSUBSCRIBE news\r\nPUBLISH news own\r\n{last}\r\nQUIT\r\n").as_bytes()).unwrap();
+        let said = String::from_utf8(client.until_closed().unwrap()).unwrap();
+        assert!(said.contains("message\r\n$4\r\nnews\r\n$3\r\nown"), "{said}");
+    }
+}
+
+#[test]
 fn a_blocked_client_gets_messages() {
     let server = Server::start(&[]);
     let (mut client, mut other) = (server.client(), server.client());

@@ -40,7 +40,7 @@ use commands::Subscribed;
 use control::Broadcast;
 use shard::{PubSubMessage, Route};
 use slot::Slot;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use crate::client::registry::{ChangeSource, Client};
 pub(crate) use cluster_counts::ClusterCounts;
@@ -200,6 +200,7 @@ impl PubSub {
                         delivery_count += self.subscribers.borrow().deliver_events(&events, &limit);
                     }
                     QueueItem::Wake(route) => wake(route),
+                    QueueItem::Barrier(done) => drop(done),
                 }
                 queue.finish(weight);
                 if delivery_count >= DELIVERIES_PER_TURN {
@@ -208,6 +209,13 @@ impl PubSub {
                 }
             }
         }
+    }
+
+    /// Waits until this thread's subscribers have the messages that were queued for them so far.
+    pub(crate) async fn until_delivered(&self) {
+        let (done, delivered) = oneshot::channel();
+        self.subscriber_index.queues[usize::from(self.io)].add(QueueItem::Barrier(done));
+        drop(delivered.await);
     }
 
     /// Adds a subscription. Returns false if the client has it already.

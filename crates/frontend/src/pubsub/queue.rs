@@ -31,6 +31,8 @@ pub(super) enum QueueItem {
     Events(Arc<KeyEvents>),
     /// Wake this connection: its client has invalidation messages.
     Wake(Route),
+    /// The sender is dropped once all earlier items are delivered.
+    Barrier(oneshot::Sender<()>),
 }
 
 impl QueueItem {
@@ -43,7 +45,7 @@ impl QueueItem {
                     messages.iter().map(|pubsub_message| size_of::<PubSubMessage>() + pubsub_message.bytes()).sum()
                 }
                 Self::Events(events) => events.bytes(),
-                Self::Wake(_) => 0,
+                Self::Wake(_) | Self::Barrier(_) => 0,
             }
     }
 }

@@ -41,7 +41,7 @@ impl Session {
             }
             Deferred::Modules(change) => Box::pin(self.change_modules(*change, &mut exchange.reply)).await,
             Deferred::Subscribe => self.until_subscribed().await,
-            Deferred::Publish => self.node.notifier.subscriber_index.wait_for_capacity().await,
+            Deferred::Publish => self.until_published().await,
             Deferred::Config(_)
             | Deferred::Transaction { .. }
             | Deferred::FanOut(_)

@@ -142,7 +142,7 @@ impl Session {
                     Held::Publish(publish, raw) => {
                         let next = self.pubsub_command(publish, stored(&raw, &mut ranges), &mut exchange.reply);
                         if !matches!(next, Next::Command) {
-                            self.node.notifier.subscriber_index.wait_for_capacity().await;
+                            self.until_published().await;
                         }
                     }
                     Held::Transaction(queued) => transaction = Some(queued),

@@ -50,7 +50,7 @@ impl Session {
                 if let Some(truth) = self.node.correct_sentinel(channel, message) {
                     subscriptions.publish(channel, truth.as_bytes(), false);
                 }
-                if published.must_wait {
+                if published.must_wait || subscriptions.is_any() {
                     return Next::Deferred(Deferred::Publish);
                 }
             }
@@ -106,6 +106,15 @@ impl Session {
         if self.proxy.is_proxy_client() { read(&counts.totals.read()) } else { T::default() }
     }
 
+    /// Waits until the client may publish again. A subscriber first gets its own messages, because its next command may
+    /// unsubscribe.
+    pub(super) async fn until_published(&self) {
+        self.node.notifier.subscriber_index.wait_for_capacity().await;
+        if self.subscriptions.is_any() {
+            self.subscriptions.pubsub().until_delivered().await;
+        }
+    }
+
     /// Waits until the other nodes act on the client's current subscriptions.
     pub(super) async fn until_subscribed(&self) {
         if self.subscriptions.is_any() {
@@ -156,7 +165,8 @@ pub(super) fn publish_all(subscriptions: &Subscriptions, messages: &[PubSubMessa
         let (channel, message) = (pubsub_message.channel(), pubsub_message.message());
         must_wait |= subscriptions.publish(channel, message, pubsub_message.is_sharded).must_wait;
     }
-    if must_wait { Next::Deferred(Deferred::Publish) } else { Next::Command }
+    let may_get_own = subscriptions.is_any() && !messages.is_empty();
+    if must_wait || may_get_own { Next::Deferred(Deferred::Publish) } else { Next::Command }
 }
 
 /// Whether the client is in the subscriber mode of RESP2, in which it gets messages in place of replies.

@@ -157,7 +157,7 @@ impl Session {
             Next::Command => (),
             Next::Deferred(Deferred::Sleep(time)) => finish_sleep(&self.replica, time, &mut exchange.reply).await,
             Next::Deferred(Deferred::Subscribe) => self.until_subscribed().await,
-            Next::Deferred(Deferred::Publish) => self.node.notifier.subscriber_index.wait_for_capacity().await,
+            Next::Deferred(Deferred::Publish) => self.until_published().await,
             // As in Redis, WAIT does not wait inside a transaction: it replies with the current count.
             Next::Deferred(Deferred::Wait(call)) => {
                 self.replication.count_now(&self.node, &self.replica, call, &mut exchange.reply)
