@@ -134,6 +134,7 @@ impl Connection {
         }
         if has_data {
             self.flush_if_killed(stream).await;
+            return true;
         }
         if self.hides_failover(begin) {
             self.exchange.reply.rollback(begin);
@@ -154,8 +155,8 @@ impl Connection {
     /// With Redis Sentinel a blocked client only loses its connection, and a worker of Celery exits at such an error.
     fn hides_failover(&self, mark: Mark) -> bool {
         let reply = self.exchange.reply.since(mark);
-        (ErrorKind::of(reply) == Some(ErrorKind::Demoted)
-            || reply.starts_with(b"-") && first_unavailable(reply, &[]).is_some())
+        let is_unavailable = || first_unavailable(reply, &[]) == Some(0);
+        ErrorKind::of(reply).is_some_and(|kind| kind == ErrorKind::Demoted || is_unavailable())
             && !self.session.client.is_backend()
             && (self.settings.disconnect_when_unavailable || disconnects_clients(&self.io.node))
     }

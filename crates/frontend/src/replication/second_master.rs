@@ -94,8 +94,8 @@ fn is_refusal(why: &io::Error) -> bool {
     matches!(error, Some(resp_client::Error::Refused(line)) if !line.starts_with("LOADING"))
 }
 
-/// Tries `masterauth`, and then the user `default` with this server's own `requirepass`. The first may be only the secret
-/// of peers, may have missed a change of the password, or may belong to a user that the other server has lost.
+/// Tries `masterauth`, and then the user `default`, with this server's own `requirepass` if it has one. `masterauth` may be
+/// only the secret of peers, may have missed a change of the password, or may belong to a user that was lost with the data.
 async fn log_in(node: &Service, member: &Member) -> io::Result<SourceLink> {
     let settings = node.config.current();
     let open = |login| async move {
@@ -106,7 +106,9 @@ async fn log_in(node: &Service, member: &Member) -> io::Result<SourceLink> {
         Ok(_) => settings.masterauth.is_empty(),
         Err(why) => why.kind() != io::ErrorKind::ConnectionRefused,
     };
-    let password = if settings.requirepass.is_empty() { &settings.masterauth } else { &settings.requirepass };
+    let has_other_user = !Login::of(&settings).user.is_empty();
+    let password =
+        if settings.requirepass.is_empty() && has_other_user { &settings.masterauth } else { &settings.requirepass };
     if !may_lack_login || password.is_empty() {
         return first;
     }
