@@ -79,8 +79,8 @@ pub const PARAMS: &[Param] = &[
         integer(0, 65_535, |s| s.cluster_port.into(), |s, v| s.cluster_port = v as u16),
         "0",
         "TCP port for peers (the cluster bus); 0 means port + 10000, the only value that a node with peers \
-         accepts. The port is open only with cluster-enabled or initial-members, or when REPLICAOF connects two Cairn \
-         servers.",
+         accepts. The port is open with cluster-enabled or initial-members, when REPLICAOF connects two Cairn \
+         servers, and at a first start with a secret or TLS for peers.",
     )
     .fixed(),
     ports::PROXY,
