@@ -7,7 +7,6 @@ use parking_lot::Mutex;
 use raft::{Clock, GroupId, NodeId};
 
 use crate::failover::profile::{DEFAULT_PRIORITY, Profile};
-use crate::failover::tls_ports::TlsPorts;
 use crate::peer::announced::Sentinels;
 
 /// A member that has been silent for longer than this cannot become the next leader. The heartbeat interval is shorter.
@@ -24,7 +23,8 @@ pub(crate) struct FailoverState {
     pub(super) promotions: Promotions,
     /// The Sentinel addresses of other nodes.
     pub(super) sentinels: Mutex<Sentinels>,
-    pub(super) tls_ports: TlsPorts,
+    /// The `tls-port` of each other server that has answered; `None` for one that announces none.
+    pub(super) tls_ports: Mutex<BTreeMap<NodeId, Option<u16>>>,
 }
 
 impl FailoverState {

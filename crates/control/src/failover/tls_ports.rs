@@ -1,20 +1,15 @@
 //! The `tls-port` of the other replicated servers. With `tls-replication yes`, INFO and ROLE show these ports to TLS
 //! clients, because a Sentinel connects to the replicas as it has connected to the master.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use raft::{Member, NodeId, PeerAddress};
+use raft::{Member, PeerAddress};
 
 use crate::control_plane::ControlPlane;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::announced::TLS;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask_each;
-
-/// The last answer of each other server; `None` for one that announces no TLS port.
-pub(crate) type TlsPorts = Mutex<BTreeMap<NodeId, Option<u16>>>;
 
 fn shows_tls_ports(node: &ControlPlane) -> bool {
     let settings = node.config.current();
