@@ -209,12 +209,13 @@ impl Forwarder {
     /// Gives an error to the parts that have not run, if the client may no longer run them.
     fn refuse_revoked(&mut self) {
         let (client, database) = (self.client.id(), self.client_context.database);
-        let Some(change) = self.node.clients.login_change(client) else { return };
+        if self.node.clients.login_change(client).is_none() {
+            return;
+        }
         for item in &mut self.forward_queue.items {
             let mut refusal = None;
             for (part, reply) in item.plan.parts.iter().zip(&mut item.replies).filter(|(_, reply)| reply.is_none()) {
-                refusal =
-                    refusal.or_else(|| permission::refusal_after(change, &self.node, client, database, &part.raw));
+                refusal = refusal.or_else(|| permission::refusal(&self.node, client, database, &part.raw));
                 reply.clone_from(&refusal);
             }
         }

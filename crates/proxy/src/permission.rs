@@ -12,19 +12,8 @@ use crate::queue::error;
 const KILLED: &str = "ERR the connection was closed before the command ran";
 
 /// The error for a client that was killed, or whose user may no longer run one of these RESP arrays.
-pub(crate) fn refusal(node: &ProxyNode, client: u64, database: u8, commands: &[u8]) -> Option<Bytes> {
-    refusal_after(node.clients.login_change(client)?, node, client, database, commands)
-}
-
-/// Like [`refusal`], for a change that the caller has looked up.
-pub(crate) fn refusal_after(
-    change: LoginChange,
-    node: &ProxyNode,
-    client: u64,
-    database: u8,
-    mut commands: &[u8],
-) -> Option<Bytes> {
-    if change == LoginChange::Killed {
+pub(crate) fn refusal(node: &ProxyNode, client: u64, database: u8, mut commands: &[u8]) -> Option<Bytes> {
+    if node.clients.login_change(client)? == LoginChange::Killed {
         return Some(error(KILLED));
     }
     let mut ranges = ArgumentRanges::default();

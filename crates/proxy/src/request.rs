@@ -231,8 +231,8 @@ impl ShardCall<'_> {
         }
     }
 
-    /// Never completes if the client of a blocking command is gone, because each message tells the leader
-    /// that the client is there ([`crate::roll_call`]). The client is killed, so its connection drops the request.
+    /// Never completes if the client of a blocking command is gone: a further message would tell the leader
+    /// that the client is still there ([`crate::roll_call`]). The client's connection drops the request when it closes.
     async fn stop_if_gone(&self) {
         if self.ending.is_some() && self.node.clients.is_gone(self.client) {
             std::future::pending::<()>().await;

@@ -101,8 +101,8 @@ impl Catalog {
         }
     }
 
-    /// Refuses a client's FT.CREATE with SKIPINITIALSCAN: FT.DROPINDEX DD would delete the keys that it means to leave
-    /// out. An import drops the option, as Redis does when it loads a file.
+    /// Refuses a client's FT.CREATE with SKIPINITIALSCAN: FT.DROPINDEX DD would delete the keys that the option should
+    /// skip. An import drops the option, as Redis does when it loads a file.
     pub fn refuse_skipped_scan(command: Arguments<'_>) -> Outcome {
         let is_create = matches!(Change::of(command.name()), Some((Change::Create, _)));
         if is_create && Definition::skips_initial_scan(command) {

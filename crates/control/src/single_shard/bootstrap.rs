@@ -246,7 +246,7 @@ async fn join_or_bootstrap(
                 silent.push(client.clone());
                 continue;
             };
-            // Ask BEFORE the group starts. It could not leave the oldest formats if a member died before its answer.
+            // Ask BEFORE the group starts: a group writes the oldest formats until all its members have answered.
             negotiation::ask_and_record(node, &[PeerAddress { node: other, ..peer.clone() }]).await;
             match group {
                 None => empty.push((at, other)),

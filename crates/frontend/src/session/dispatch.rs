@@ -41,8 +41,8 @@ impl Session {
         next
     }
 
-    /// Takes the names of `rename-command`, which change while a proxy-only node runs. That fails an open transaction,
-    /// because one of its commands may be disabled now.
+    /// Applies `rename-command`, which a proxy-only node gets from its members while it runs. A change fails an open
+    /// transaction, because one of its commands may be disabled now.
     pub(crate) fn set_renames(&mut self, renames: &Arc<Renames>) {
         if self.context.renames != *renames {
             self.multi.fail();

@@ -43,7 +43,7 @@ impl Catalog {
         self.differences(other).filter(|name| other.resolve(name).is_some())
     }
 
-    /// Whether `other` would change the default dialect under the queries of this catalog.
+    /// Whether `other` sets another default dialect than this catalog has. An empty catalog has no conflict.
     pub fn has_dialect_conflict(&self, other: &Self) -> bool {
         !self.is_empty() && other.dialect.is_some() && other.dialect != self.dialect
     }

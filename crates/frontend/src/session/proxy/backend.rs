@@ -57,8 +57,8 @@ impl ProxyState {
         self.backend_session.iter_mut().for_each(|backend| backend.stop = backend.stop.or(Some(NOT_HERE)));
     }
 
-    /// For a backend session whose next command waits for the end of a pause: has the proxy send it again after that.
-    /// Only the proxy knows whether its client is still logged in then.
+    /// For a backend session: makes the proxy send a paused command again when the pause ends. Only the proxy knows
+    /// whether its client is still logged in then.
     pub(crate) fn resend_after_pause(&mut self) {
         if let Some(backend) = self.backend_session.as_mut().filter(|backend| backend.wants_markers) {
             backend.stop.get_or_insert(RESEND);
