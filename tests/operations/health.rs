@@ -167,6 +167,22 @@ fn a_master_that_takes_no_new_client_is_an_outage() {
 }
 
 #[test]
+fn the_master_may_not_stop_while_its_successor_takes_no_new_client() {
+    let (trio, _) = trio();
+    let leader = trio.leader();
+    let admin = Admin::of([&trio.nodes[leader]]);
+    let stop = format!("ok-to-stop 127.0.0.1:{}", trio.nodes[leader].port);
+    admin.await_well();
+    let mut client = trio.nodes[trio.others(leader)[0]].client();
+    assert_eq!(client.run("CONFIG SET maxclients 1"), Value::ok());
+    admin.await_status(5, "could not connect there after a failover");
+    admin.says(&stop, 5, "NO");
+    assert_eq!(client.run("CONFIG SET maxclients 100"), Value::ok());
+    admin.await_well();
+    assert_eq!(admin.run(&stop).0, 0);
+}
+
+#[test]
 fn a_master_without_file_descriptors_hands_over() {
     let (mut trio, _) = trio();
     let leader = trio.leader();

@@ -268,7 +268,7 @@ fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
 }
 
 /// The nodes without which the shard would take no writes although it kept its majority, and why, as far as the
-/// settings of this node decide that.
+/// settings and the clients of this node decide that.
 pub(super) fn needed_nodes(node: &Service, replica: &Arc<Replica>) -> Option<(Vec<NodeId>, &'static str)> {
     let (group, status) = (replica.group()?, replica.status());
     let is_other = |member: &&Member| member.node != node.control.id() && !member.is_vote_only;
@@ -281,6 +281,9 @@ pub(super) fn needed_nodes(node: &Service, replica: &Arc<Replica>) -> Option<(Ve
         let left_count = others.filter(|member| member.node != leader.node).count();
         if may_lead && is_paused(node) {
             return Some((vec![leader.node], "CLIENT PAUSE there would hold back writes after a failover"));
+        }
+        if may_lead && why_no_connections(node).is_some() {
+            return Some((vec![leader.node], "clients could not connect there after a failover"));
         }
         let why = "min-replicas-to-write there needs more replicas than a failover leaves";
         return required.filter(|required| may_lead && *required > left_count).map(|_| (vec![leader.node], why));
@@ -316,8 +319,11 @@ fn of_availability(node: &Service, replica: &Arc<Replica>) -> Option<Problem> {
         let (_, why) = needed_nodes(node, replica).filter(|_| replica.shard.applied.serves_any())?;
         let role = if replica.leads() { "leads" } else { "has a replica of" };
         let text = format!("{role} shard {}, which one failure would stop: {why}", short_id(&id));
-        let advice =
-            if is_paused(node) { "wait, or send CLIENT UNPAUSE" } else { "change that setting, or add a replica" };
+        let advice = match why_no_connections(node).filter(|_| !replica.leads()) {
+            _ if is_paused(node) => "wait, or send CLIENT UNPAUSE",
+            Some(advice) => advice,
+            None => "change that setting, or add a replica",
+        };
         Problem { allows_restart: true, ..problem("member", text, advice) }
     };
     Some(Problem { shard: id, ..found })
