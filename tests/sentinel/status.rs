@@ -142,3 +142,21 @@ fn the_next_master_reports_lost_sentinels_too() {
     wait_for("the failover", || (next.client().run("REPLICAOF NO ONE") == Value::ok()).then_some(()));
     admin.await_status(6, &format!("{} has no Sentinel left", next.port));
 }
+
+#[test]
+fn ckquorum_says_if_the_next_master_would_refuse_writes() {
+    let _room = Room::take(4);
+    let own_port = free_port();
+    let first = start(&format!("{USERS}sentinel-port {own_port}\nsentinel-master-name {NAME}\n"), &[]);
+    let second = start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]);
+    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", first.port);
+    let (sentinel, check) = (start(&lines, &["--sentinel"]), format!("SENTINEL CKQUORUM {NAME}"));
+    await_reply(sentinel.port, &check, "OK ");
+    for (required, ending) in [(1, "min-replicas-to-write"), (0, "can be reached")] {
+        assert_eq!(second.client().run(&format!("CONFIG SET min-replicas-to-write {required}")), Value::ok());
+        for port in [sentinel.port, own_port] {
+            let says = || crate::harness::Client::connect(port).run(&check).text();
+            wait_for(ending, || Some(says()).filter(|reply| reply.starts_with("OK ") && reply.ends_with(ending)));
+        }
+    }
+}

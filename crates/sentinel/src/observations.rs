@@ -10,7 +10,7 @@
 //! clients get only one of the addresses.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use adapters::sentinel::{Instance, Master, MasterSettings, PeerSentinel, Replica, SentinelState, Votes};
@@ -362,11 +362,15 @@ impl ObservedMaster {
     fn votes(&self, now_ms: u64) -> Option<Votes> {
         let fields = &self.servers.get(&self.master).filter(|server| server.fields.is_cairn)?.fields;
         // A candidate gets only the votes that it reaches.
-        let candidates = self.candidates(now_ms).filter(|(_, server)| server.fields.votes);
-        let unreached_count = candidates.map(|(_, server)| server.fields.unreached_follower_count).min();
+        let candidates = || self.candidates(now_ms).map(|(_, server)| &server.fields).filter(|fields| fields.votes);
+        let unreached_count = candidates().map(|fields| fields.unreached_follower_count).min();
         let remaining =
             fields.voter_count.saturating_sub(1 + fields.silent_voter_count.max(unreached_count.unwrap_or(0)));
-        Some(Votes { total: fields.voter_count, remaining, has_candidate: unreached_count.is_some() })
+        // A server may be known at several addresses.
+        let answering = self.servers.values().filter(|server| server.answers(now_ms) && server.fields.follows);
+        let replica_count = answering.map(|server| &server.fields.run_id).collect::<BTreeSet<_>>().len();
+        let lacks_replicas = candidates().any(|fields| fields.min_replicas > replica_count.saturating_sub(1));
+        Some(Votes { total: fields.voter_count, remaining, has_candidate: unreached_count.is_some(), lacks_replicas })
     }
 
     /// Whether the server at the master's address may lack the data, while another server has it.

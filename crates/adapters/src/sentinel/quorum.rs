@@ -15,6 +15,8 @@ pub struct Votes {
     pub remaining: usize,
     /// Whether one of the answering voters can be promoted.
     pub has_candidate: bool,
+    /// Whether one of those would have fewer replicas than its `min-replicas-to-write`.
+    pub lacks_replicas: bool,
 }
 
 impl Master {
@@ -44,10 +46,18 @@ impl Master {
 /// Writes the reply to SENTINEL CKQUORUM.
 pub(super) fn check(master: &Master, reply: &mut Reply) {
     const TOO_FEW: &str = "Not enough available Sentinels to reach the specified quorum for this master";
+    const NO_WRITES: &str = ", but the new master would refuse writes: it would have too few replicas for its \
+        min-replicas-to-write";
     let usable = 1 + master.sentinels.iter().filter(|other| !other.at.is_down && !other.at.is_disconnected).count();
     let too_few = (usable < master.rules.quorum && !master.is_lost).then(|| TOO_FEW.to_owned());
     match too_few.or_else(|| master.failover_obstacle()) {
-        None => reply.simple(format!("OK {usable} usable Sentinels. Quorum and failover authorization can be reached")),
+        None => {
+            // The reply stays `OK`, as in Redis: the failover happens, and health checks wait for that word.
+            let remark = if master.votes.is_some_and(|votes| votes.lacks_replicas) { NO_WRITES } else { "" };
+            reply.simple(format!(
+                "OK {usable} usable Sentinels. Quorum and failover authorization can be reached{remark}"
+            ));
+        }
         Some(why) => reply.error(format!("NOQUORUM {usable} usable Sentinels. {why}")),
     }
 }

@@ -29,7 +29,7 @@ fn watched(master: u16, replica: u16) -> SentinelState {
         replicas: vec![replica],
         sentinels: vec![PeerSentinel { at: instance(2112) }],
         rules,
-        votes: Some(Votes { total: 3, remaining: 2, has_candidate: true }),
+        votes: Some(Votes { total: 3, remaining: 2, has_candidate: true, lacks_replicas: false }),
         ..Master::default()
     };
     SentinelState { id: "1".repeat(40), epoch: 0, masters: vec![mymaster] }
@@ -117,7 +117,8 @@ fn what_changes_something_is_a_request() {
 
 #[test]
 fn ckquorum_is_ok_only_if_the_master_can_be_replaced() {
-    let votes = |total, remaining, has_candidate| Some(Votes { total, remaining, has_candidate });
+    let votes =
+        |total, remaining, has_candidate| Some(Votes { total, remaining, has_candidate, lacks_replicas: false });
     for (votes, expected) in [
         (votes(5, 3, true), "+OK 2 usable"),
         (votes(5, 2, true), "2 of its 5 voters"),

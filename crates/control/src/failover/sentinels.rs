@@ -33,13 +33,24 @@ pub struct Votes {
     pub remaining: usize,
     /// Whether one of the answering voters can be promoted.
     pub has_candidate: bool,
+    /// Whether one of those would have fewer replicas than its `min-replicas-to-write`.
+    pub lacks_replicas: bool,
 }
 
-/// Asks the other nodes for their Sentinel ports every [`ASK_EVERY`], for as long as the node lives.
+/// Asks the other nodes for their Sentinel ports and their `min-replicas-to-write` every [`ASK_EVERY`], for as long as
+/// the node lives.
 pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
     loop {
         let asked = node.other_nodes();
-        let answers = ask_each(&transport, &asked, &Request::Listeners, ANSWER_WITHIN).await;
+        let (answers, minimums) = tokio::join!(
+            ask_each(&transport, &asked, &Request::Listeners, ANSWER_WITHIN),
+            ask_each(&transport, &asked, &Request::MinReplicas, ANSWER_WITHIN)
+        );
+        let minimum = |(other, answer): (&raft::PeerAddress, _)| match answer {
+            Some(Answer::Index(count)) => Some((other.node, count)),
+            _ => None,
+        };
+        *node.failover.min_replicas.lock() = asked.iter().zip(minimums).filter_map(minimum).collect();
         {
             let mut known = node.failover.sentinels.lock();
             known.retain(|node, _| asked.iter().any(|other| other.node == *node));
@@ -65,7 +76,7 @@ impl Votes {
     fn count(total: usize, answering: usize, unreached_counts: impl Iterator<Item = usize>) -> Self {
         let fewest = unreached_counts.min();
         let reached = fewest.map_or(answering, |unreached| total.saturating_sub(1 + unreached));
-        Self { total, remaining: answering.min(reached), has_candidate: fewest.is_some() }
+        Self { total, remaining: answering.min(reached), has_candidate: fewest.is_some(), lacks_replicas: false }
     }
 }
 
@@ -91,8 +102,22 @@ pub fn count_votes(control: &ControlPlane, group: GroupId, leader: Option<NodeId
     };
     let remaining = || voters.iter().filter(|(node, answers, _)| *answers && Some(*node) != leader);
     let candidates = remaining().filter(|(node, _, serves)| *serves && control.priority(*node) > 0);
+    let server_count = remaining().filter(|(_, _, serves)| *serves).count() + answering_learner_count(control);
+    let lacks_replicas = candidates.clone().any(|(node, ..)| min_replicas(control, *node) >= server_count as u64);
     let unreached_counts = candidates.map(|(node, ..)| unreached_by(control, group, *node));
-    Votes::count(voters.len(), remaining().count(), unreached_counts)
+    Votes { lacks_replicas, ..Votes::count(voters.len(), remaining().count(), unreached_counts) }
+}
+
+/// Outside of a cluster: how many replicas answer that have no vote.
+fn answering_learner_count(control: &ControlPlane) -> usize {
+    let learners = control.cluster().is_none().then(|| control.home().status().learners).unwrap_or_default();
+    learners.values().filter(|learner| !learner.is_vote_only && node_answers(control, learner)).count()
+}
+
+/// A node's `min-replicas-to-write`. A node that has not reported it is taken to have this node's.
+pub(crate) fn min_replicas(control: &ControlPlane, node: NodeId) -> u64 {
+    let reported = control.failover.min_replicas.lock().get(&node).copied();
+    reported.unwrap_or_else(|| control.config.current().replication.min_replicas().unwrap_or(0) as u64)
 }
 
 /// On a shard's leader: how many of the other followers a voter does not reach. 0 elsewhere.

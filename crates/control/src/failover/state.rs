@@ -23,6 +23,8 @@ pub(crate) struct FailoverState {
     pub(super) promotions: Promotions,
     /// The Sentinel addresses of other nodes.
     pub(super) sentinels: Mutex<Sentinels>,
+    /// The `min-replicas-to-write` of other nodes, if this node has a `sentinel-port`.
+    pub(super) min_replicas: Mutex<BTreeMap<NodeId, u64>>,
     /// The `tls-port` of each other server that has answered; `None` for one that announces none.
     pub(super) tls_ports: Mutex<BTreeMap<NodeId, Option<u16>>>,
 }

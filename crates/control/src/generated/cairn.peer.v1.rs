@@ -5,7 +5,7 @@
 /// "You" is the receiving node. A group's id has 16 bytes, the most significant first.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Request {
-    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub kind: ::core::option::Option<request::Kind>,
 }
 /// Nested message and enum types in `Request`.
@@ -30,6 +30,9 @@ pub mod request {
         /// I have just started. Which changes of the ACL users and the shared settings may I have missed?
         #[prost(message, tag = "6")]
         MissedChanges(super::MissedChangesRequest),
+        /// How many good replicas would you need in order to take writes as a master?
+        #[prost(message, tag = "7")]
+        MinReplicas(super::Empty),
     }
 }
 /// The answer to a Request, unless it is a refusal or a number: those have the encoding of version 0.3.0.

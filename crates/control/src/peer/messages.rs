@@ -123,6 +123,8 @@ pub(crate) enum Request {
     Health(GroupId),
     /// How many more bytes of data can you hold? Nodes up to version 0.3.0 refuse the request.
     FreeMemory,
+    /// What is your `min-replicas-to-write`? Nodes up to version 0.3.0 refuse the request.
+    MinReplicas,
     /// I am in this group at this client address, and one of its members was at your address. Do you lead another
     /// group? Nodes up to version 0.3.0 refuse the request.
     SecondMaster { group: GroupId, sender: String, leads: bool },

@@ -10,8 +10,8 @@ use raft::{Class, Clock, GroupId, Member, NodeId, PeerService, ReplicaId};
 
 use crate::check::answer_check;
 use crate::control_plane::ControlPlane;
-use crate::failover::profile_exchange;
 use crate::failover::promotion::request_promotion;
+use crate::failover::{profile_exchange, sentinels};
 use crate::identity::single_process;
 use crate::migration::precheck::answer_migration_check;
 use crate::migration::requests::import_keys;
@@ -203,6 +203,7 @@ impl Peers {
                 missed_changes::answer(&self.node, group, users_version)
             }
             Some(Request::FreeMemory) => health::free_memory(&self.node),
+            Some(Request::MinReplicas) => Answer::Index(sentinels::min_replicas(&self.node, self.node.id())),
             Some(Request::SecondMaster { group, sender, leads }) => {
                 second_master::answer(&self.node, group, sender, leads)
             }

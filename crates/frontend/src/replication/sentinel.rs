@@ -76,8 +76,9 @@ impl Service {
     }
 
     fn votes(&self, group: GroupId, leader: Option<raft::NodeId>) -> Votes {
-        let control::Votes { total, remaining, has_candidate } = control::count_votes(&self.control, group, leader);
-        Votes { total, remaining, has_candidate }
+        let control::Votes { total, remaining, has_candidate, lacks_replicas } =
+            control::count_votes(&self.control, group, leader);
+        Votes { total, remaining, has_candidate, lacks_replicas }
     }
 
     fn peer_sentinels(&self) -> Vec<PeerSentinel> {

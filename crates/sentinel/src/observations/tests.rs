@@ -166,9 +166,15 @@ fn priorities_and_votes_decide_on_a_failover() {
         assert_eq!(observations.successor(NAME, 1100), (priority > 0).then(|| at(port)));
     }
     let votes = |observations: &Observations| observations.watched(1200).masters[0].votes;
-    assert_eq!(votes(&observations), Some(Votes { total: 5, remaining: 3, has_candidate: true }));
+    assert_eq!(
+        votes(&observations),
+        Some(Votes { total: 5, remaining: 3, has_candidate: true, lacks_replicas: false })
+    );
     observations.record_broken_link(NAME, &at(3), 1200);
-    assert_eq!(votes(&observations), Some(Votes { total: 5, remaining: 3, has_candidate: false }));
+    assert_eq!(
+        votes(&observations),
+        Some(Votes { total: 5, remaining: 3, has_candidate: false, lacks_replicas: false })
+    );
 }
 
 /// A master and its replica, each with a run id.

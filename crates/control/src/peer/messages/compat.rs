@@ -79,6 +79,7 @@ impl Request {
             Self::Profile => out.u8(71),
             Self::Health(_)
             | Self::FreeMemory
+            | Self::MinReplicas
             | Self::SecondMaster { .. }
             | Self::Membership { .. }
             | Self::MissedChanges { .. }

@@ -19,6 +19,7 @@ impl Request {
         let kind = match self.clone() {
             Self::Health(group) => Kind::Health(bytes(group)),
             Self::FreeMemory => Kind::FreeMemory(Empty {}),
+            Self::MinReplicas => Kind::MinReplicas(Empty {}),
             Self::SecondMaster { group, sender, leads } => {
                 Kind::SecondMaster(proto::SecondMasterRequest { group: bytes(group), sender, leads })
             }
@@ -49,6 +50,7 @@ impl Request {
         Some(match proto::Request::decode(bytes).ok()?.kind? {
             Kind::Health(group) => Self::Health(id_of(group)?),
             Kind::FreeMemory(_) => Self::FreeMemory,
+            Kind::MinReplicas(_) => Self::MinReplicas,
             Kind::SecondMaster(proto::SecondMasterRequest { group, sender, leads }) => {
                 Self::SecondMaster { group: id_of(group)?, sender, leads }
             }

@@ -57,6 +57,7 @@ fn requests_come_back_as_they_were_and_cuts_are_noticed() {
         Request::ModulesVersion,
         Request::Health(GroupId(4)),
         Request::FreeMemory,
+        Request::MinReplicas,
         Request::MissedChanges { group: GroupId(3), users_version: 4 },
         Request::SecondMaster { group: GroupId(4), sender: "10.0.0.1:6379".to_owned(), leads: true },
         Request::Check { group: GroupId(4), id: 5, version: 1, query: shard::CheckQuery::Keys(vec![6, 7]) },
