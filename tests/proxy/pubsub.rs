@@ -229,3 +229,21 @@ fn the_messages_of_a_client_and_of_its_scripts_keep_their_order() {
         }
     }
 }
+
+#[test]
+fn a_counted_subscriber_gets_the_message_although_it_unsubscribes() {
+    let (nodes, sidecar) = cluster_with_sidecar(&[]);
+    let ports = [nodes.proxy_port(0), nodes.proxy_port(1), sidecar.port];
+    // A long message is still on its way when the short reply has arrived.
+    let message = "x".repeat(1 << 20);
+    for (from, to) in ports.into_iter().flat_map(|from| ports.map(|to| (from, to))) {
+        let mut publisher = Client::connect(from);
+        for _ in 0..3 {
+            let mut subscriber = subscriber(to, "SUBSCRIBE news");
+            assert_eq!(publisher.call(&[b"PUBLISH", b"news", message.as_bytes()]), Value::Integer(1));
+            send(&mut subscriber, &["UNSUBSCRIBE"]);
+            assert!(receive(&mut subscriber).starts_with("[message news x"), "from {from} to {to}");
+            assert_eq!(receive(&mut subscriber), "[unsubscribe news 0]");
+        }
+    }
+}

@@ -174,3 +174,20 @@ fn a_replica_that_hears_no_master_drops_the_caches_of_its_proxy_clients() {
     }
     assert_eq!(receive(&mut client), EVERYTHING);
 }
+
+#[test]
+fn a_script_invalidates_its_undeclared_keys_with_its_reply() {
+    let (nodes, sidecar) = cluster_with_sidecar(&[]);
+    for (port, options) in [(nodes.proxy_port(0), "OPTIN"), (sidecar.port, "")] {
+        let mut client = tracker(port, options);
+        for key in (0..10).flat_map(|round| KEYS.map(|key| format!("{key}{port}-{round}"))) {
+            if options == "OPTIN" {
+                check(&mut client, &["CLIENT CACHING YES => OK"]);
+            }
+            check(&mut client, &[format!("GET {key} => (nil)")]);
+            check(&mut client, &[format!(r#"EVAL "return redis.call('INCR', '{key}')" 0 => 1"#)]);
+            send(&mut client, &["PING"]);
+            assert_eq!([receive(&mut client), receive(&mut client)], [format!("[invalidate [{key}]]"), "PONG".into()]);
+        }
+    }
+}

@@ -209,6 +209,7 @@ impl Connection {
                 Next::Start | Next::GoodReplicas | Next::Index | Next::LongScript => {
                     tokio::time::sleep(START_POLL_EVERY).await
                 }
+                Next::Messages => Box::pin(self.session.subscriptions.catch_up()).await,
                 Next::Busy => Box::pin(self.wait_for_data()).await,
                 Next::Locked(keys) => Box::pin(self.wait_to_read(*keys)).await,
                 Next::Formats => Box::pin(self.wait_for_formats()).await,

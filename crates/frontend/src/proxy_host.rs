@@ -32,6 +32,10 @@ impl ClientHost for NodeClients {
         self.notifier.tracking.remember(client, keys);
     }
 
+    fn invalidate_writes(&self, client: u64, keys: &mut dyn Iterator<Item = &[u8]>) {
+        self.notifier.tracking.invalidate_before_write(client, keys);
+    }
+
     fn record_link(&self, number: u64, client: Option<u64>) {
         self.notifier.tracking.writers.record_link(number, client);
     }
@@ -146,6 +150,6 @@ impl BackendClient for Client {
     }
 
     fn take_published(&self) -> bool {
-        self.has_published.swap(false, Ordering::Relaxed)
+        Self::take_published(self)
     }
 }

@@ -22,6 +22,8 @@ pub enum LoginChange {
 pub trait ClientHost: Send + Sync {
     /// Records for CLIENT TRACKING that a client is about to read these keys.
     fn track_reads(&self, client: u64, keys: &mut dyn Iterator<Item = &[u8]>);
+    /// Invalidates the keys that a client with CLIENT TRACKING is about to write.
+    fn invalidate_writes(&self, client: u64, keys: &mut dyn Iterator<Item = &[u8]>);
     /// Records for CLIENT TRACKING whose backend connection has this number; `None` when it ends.
     fn record_link(&self, number: u64, client: Option<u64>);
     /// `None` if the checks of the client's session still hold.

@@ -109,3 +109,11 @@ impl Stop {
         Self::Refused(super::queue::error(line))
     }
 }
+
+/// A client that has CLIENT TRACKING on.
+#[derive(Clone, Copy)]
+pub(crate) struct TrackingClient {
+    pub(crate) id: u64,
+    /// Whether it caches the keys that it reads now.
+    pub(crate) tracks_reads: bool,
+}

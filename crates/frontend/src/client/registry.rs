@@ -448,6 +448,11 @@ impl Client {
         self.has_published.store(true, Ordering::Relaxed);
     }
 
+    /// Whether the client has published since the last call.
+    pub(crate) fn take_published(&self) -> bool {
+        self.has_published.load(Ordering::Relaxed) && self.has_published.swap(false, Ordering::Relaxed)
+    }
+
     /// Whether the client's connection has to close.
     pub(crate) fn is_killed(&self) -> bool {
         self.killed.load(Ordering::Relaxed)

@@ -67,6 +67,10 @@ pub(super) enum Transferred {
 impl Connection {
     /// Writes the replies as far as the socket accepts them now. Does not wait for the client.
     pub(super) async fn flush(&mut self, stream: &mut DynStream) -> io::Result<()> {
+        if self.session.proxy.is_proxy_client() && self.session.client.take_published() {
+            // PUBLISH has counted the subscribers of other nodes, so they get the message before the client its reply.
+            Box::pin(self.io.node.control.broadcast().outboxes.flush()).await;
+        }
         self.session.publish_activity();
         self.exchange.drop_muted();
         if self.exchange.is_over_limit() {

@@ -79,6 +79,11 @@ impl DeliveryQueue {
         bytes > BYTES_MAX
     }
 
+    /// Whether all items are delivered.
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes.load(Ordering::Relaxed) == 0
+    }
+
     /// Adds keyspace notifications, or drops them if the queue is over `EVENTS_BYTES_MAX`.
     pub(super) fn add_events(&self, events: &Arc<KeyEvents>) {
         if self.bytes.load(Ordering::Relaxed) > EVENTS_BYTES_MAX {

@@ -1,5 +1,6 @@
 //! The subscriptions of one client. They all end with the connection.
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use commands::Subscribed;
@@ -20,12 +21,17 @@ const TOO_MANY: &str = "ERR too many subscriptions of this client";
 pub(crate) struct Subscriptions {
     pubsub: Rc<PubSub>,
     subscriber: Rc<Subscriber>,
+    has_caught_up: Cell<bool>,
 }
 
 impl Subscriptions {
     /// Creates an empty set of subscriptions for the client with this mailbox.
     pub(crate) fn new(pubsub: &Rc<PubSub>, mailbox: &Rc<Mailbox>) -> Self {
-        Self { pubsub: Rc::clone(pubsub), subscriber: Subscriber::new(Rc::clone(mailbox)) }
+        Self {
+            pubsub: Rc::clone(pubsub),
+            subscriber: Subscriber::new(Rc::clone(mailbox)),
+            has_caught_up: Cell::new(false),
+        }
     }
 
     /// Sets where the client's keyspace notifications come from. Call it before the first subscription.
@@ -66,6 +72,17 @@ impl Subscriptions {
     /// Writes the messages that have arrived.
     pub(crate) fn take_messages(&self, reply: &mut Reply) {
         self.subscriber.mailbox.take_messages(reply);
+    }
+
+    /// Whether the client's thread has queued messages, unless [`Self::catch_up`] has ended since the last call.
+    pub(crate) fn must_catch_up(&self) -> bool {
+        !self.has_caught_up.take() && !self.pubsub.subscriber_index.queues[usize::from(self.pubsub.io)].is_empty()
+    }
+
+    /// Waits until the client has the messages that are queued for it now.
+    pub(crate) async fn catch_up(&self) {
+        self.pubsub.until_delivered().await;
+        self.has_caught_up.set(true);
     }
 
     /// Sends a message to all subscribers of its channel, through [`PubSub::publish`].

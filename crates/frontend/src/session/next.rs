@@ -70,6 +70,8 @@ pub(crate) enum Next {
     Index,
     /// Wait a moment for the script that the shard evaluates; then dispatch the command again.
     LongScript,
+    /// Wait until the client has the Pub/Sub messages that are queued for it; then dispatch the command again.
+    Messages,
     /// Wait until CLIENT PAUSE ends; then dispatch the command again.
     PauseEnd,
     /// Finish the command, which has to await something.
@@ -96,6 +98,7 @@ impl Next {
                 | Self::GoodReplicas
                 | Self::Index
                 | Self::LongScript
+                | Self::Messages
                 | Self::Replica(_)
                 | Self::Leader
                 | Self::OpenSlot(_)

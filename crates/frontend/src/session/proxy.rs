@@ -218,11 +218,11 @@ impl Session {
     }
 
     /// Whether a command runs a script that goes to the coordinator whatever its declared keys are. Only the coordinator
-    /// sees the undeclared keys that a tracking client reads, and knows the command names of a proxy-only node.
+    /// sees the undeclared keys that a tracking client reads or writes, and knows the command names of a proxy-only node.
     fn runs_script_on_proxy(&self, spec: &Spec, raw: &[u8]) -> bool {
         let has_spanned = || self.proxy.links.as_ref().is_some_and(|links| links.spanning_scripts.contains(raw));
         matches!(spec.handler, Handler::Script(ScriptCommand::Run(_)))
-            && (self.tracking.tracks_reads() || self.context.renames.differs_for_scripts() || has_spanned())
+            && (self.tracking.remembers_keys() || self.context.renames.differs_for_scripts() || has_spanned())
     }
 
     /// The shards as the session knows them.

@@ -174,6 +174,12 @@ pub(super) fn is_subscriber(subscriptions: &Subscriptions, protocol: Protocol) -
     protocol == Protocol::Resp2 && subscriptions.is_any()
 }
 
+/// Whether a command may end subscriptions, so that the client must first get the messages that have counted it.
+pub(super) fn may_unsubscribe(spec: &Spec) -> bool {
+    use SessionCommand::{Exec, PubSub, Quit, Reset};
+    matches!(spec.handler, Handler::Session(Exec | Quit | Reset | PubSub(PubSubCommand::Unsubscribe(_))))
+}
+
 /// Why a command is refused in the subscriber mode; `None` if it is not.
 pub(super) fn subscriber_refusal(
     subscriptions: &Subscriptions,

@@ -301,6 +301,11 @@ impl ClientTracking {
         prefixes.into_iter().flatten().for_each(|prefix| reply.bulk(prefix));
     }
 
+    /// Whether the node remembers keys for the client, which is so unless it has BCAST.
+    pub(super) fn remembers_keys(&self) -> bool {
+        self.tracker.as_ref().is_some_and(|tracker| !tracker.mode.is_broadcast)
+    }
+
     /// Whether the keys of the next reads are tracked.
     pub(super) fn tracks_reads(&self) -> bool {
         self.tracker.as_ref().is_some_and(|tracker| tracker.wants_reads())

@@ -16,7 +16,7 @@ use crate::queue::error;
 use crate::transaction::coordinator::Coordinator;
 use crate::transaction::execute::Executed;
 use crate::transaction::sender::StepSender;
-use crate::transaction::{Stop, Work, blocking};
+use crate::transaction::{Stop, TrackingClient, Work, blocking};
 
 const TOO_MANY_CONFLICTS: &str =
     "TRYAGAIN a transaction across shards has met conflicts for 60 seconds: nothing was changed";
@@ -69,7 +69,10 @@ impl Forwarder {
         let sender =
             StepSender { node, links: &mut self.links, client_context, address, timeout: self.timeout, replies: None };
         let mut coordinator = Coordinator::new(sender, self.client.id(), self.caller.clone());
-        (coordinator.tracks_reads, coordinator.has_waited) = (self.forward_queue.tracks_reads, self.has_waited);
+        let tracks_reads = self.forward_queue.tracks_reads;
+        let is_tracking = self.is_tracking || tracks_reads;
+        coordinator.tracking_client = is_tracking.then(|| TrackingClient { id: self.client.id(), tracks_reads });
+        coordinator.has_waited = self.has_waited;
         coordinator.pops = self.pops;
         let result = match (&mut work, &self.ending) {
             (Work::Command(raw), Some(ending)) => {

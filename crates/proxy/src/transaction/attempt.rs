@@ -15,7 +15,7 @@ use topology::ShardId;
 use super::prediction::{Deferred, Expected};
 use super::sender::{StepSender, count_of, is_status, latest_time};
 use super::step::{AttemptId, Decision, RunReply, RunStep, Step, WATCH_FAILED};
-use super::{BYTES_MAX, KEYS_MAX, RUN_TIME_MAX, Stop, TOO_MANY_BYTES, TOO_MANY_KEYS, TOO_SLOW};
+use super::{BYTES_MAX, KEYS_MAX, RUN_TIME_MAX, Stop, TOO_MANY_BYTES, TOO_MANY_KEYS, TOO_SLOW, TrackingClient};
 use crate::group::Handovers;
 use crate::predictor::CallSite;
 use crate::queue::null_array;
@@ -44,8 +44,7 @@ pub(super) struct Attempt<'t, 'a> {
     pub(super) sender: &'t mut StepSender<'a>,
     pub(super) shard_map: ShardMap,
     pub(super) used: &'t mut UsedKeys,
-    /// The client, if it tracks the keys that it reads.
-    pub(super) tracking_client: Option<u64>,
+    pub(super) tracking_client: Option<TrackingClient>,
     /// The watched keys of each shard, until they are checked.
     pub(super) watched: BTreeMap<ShardId, Vec<Precondition>>,
     /// Whether the transaction is refused if it adds data to a shard at its memory limit.
@@ -221,9 +220,15 @@ impl<'t, 'a> Attempt<'t, 'a> {
         let mut ranges = ArgumentRanges::default();
         let Some((spec, arguments)) = operation.parse(&mut ranges) else { return Ok(()) };
         let keys = || spec.keys(arguments).into_iter().flatten().filter_map(|position| arguments.get(position));
-        if let (Some(client), Handler::Read(_)) = (self.tracking_client, spec.handler) {
+        let clients = &self.sender.node.clients;
+        match (self.tracking_client, spec.handler) {
             // Track the keys BEFORE they are read, so that no later change is missed.
-            self.sender.node.clients.track_reads(client, &mut keys());
+            (Some(client), Handler::Read(_)) if client.tracks_reads => clients.track_reads(client.id, &mut keys()),
+            // The session has invalidated only the keys that a script declares.
+            (Some(client), Handler::Write(_)) if operation.is_in_script => {
+                clients.invalidate_writes(client.id, &mut keys());
+            }
+            _ => (),
         }
         if commands::may_serve_blocked(spec) {
             self.filled.insert(shard);

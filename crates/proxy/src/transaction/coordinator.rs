@@ -15,7 +15,7 @@ use super::execute::{Executed, Executor};
 use super::script::Scripts;
 use super::sender::StepSender;
 use super::step::Step;
-use super::{RUN_TIME_MAX, Stop, Work};
+use super::{RUN_TIME_MAX, Stop, TrackingClient, Work};
 use crate::encoded::each;
 use crate::node::ProxyNode;
 use crate::patience::Patience;
@@ -34,8 +34,7 @@ const CONFLICTS_TIME_MAX: Duration = Duration::from_secs(60);
 pub(crate) struct Coordinator<'a> {
     pub(super) sender: StepSender<'a>,
     pub(super) client: u64,
-    /// The client has CLIENT TRACKING on.
-    pub(crate) tracks_reads: bool,
+    pub(crate) tracking_client: Option<TrackingClient>,
     /// The client does not wait for a shard without a leader.
     pub(crate) has_waited: bool,
     /// The work is a blocking command that must not take an element for a client that has left.
@@ -57,7 +56,7 @@ impl<'a> Coordinator<'a> {
         Self {
             sender,
             client,
-            tracks_reads: false,
+            tracking_client: None,
             has_waited: false,
             pops: false,
             scripts: Scripts::new(client, caller),
@@ -133,7 +132,7 @@ impl<'a> Coordinator<'a> {
             return (Err(Stop::Unavailable(None)), Duration::ZERO, began);
         };
         let mut attempt = Attempt::new(&mut self.sender, shard_map, used, lease);
-        attempt.tracking_client = self.tracks_reads.then_some(self.client);
+        attempt.tracking_client = self.tracking_client;
         let mut executor = Executor { attempt, scripts: &mut self.scripts, executed: Executed::default() };
         let mut committing = None;
         let result = async {

@@ -12,7 +12,7 @@ use crate::session::auth::login::Login;
 use crate::session::auth::permissions::may_join_shard;
 use crate::session::command_kind::is_on_data;
 use crate::session::proxy::backend::NOT_HERE;
-use crate::session::pubsub::subscriber_refusal;
+use crate::session::pubsub::{may_unsubscribe, subscriber_refusal};
 use crate::session::rejection::{Rejection, Stop};
 use crate::session::{Exchange, Next, ReadAccess, Session, proxy_only};
 
@@ -60,6 +60,9 @@ impl Session {
             proxy_only::check_available(spec, arguments, self.multi.is_open())?;
         }
         subscriber_refusal(&self.subscriptions, spec, exchange.reply.protocol()).map_or(Ok(()), Err)?;
+        if self.subscriptions.is_any() && may_unsubscribe(spec) && self.subscriptions.must_catch_up() {
+            return Err(Stop::Wait(Next::Messages));
+        }
         if self.is_paused(spec, arguments, reading) {
             self.proxy.resend_after_pause();
             return Err(Stop::Wait(Next::PauseEnd));

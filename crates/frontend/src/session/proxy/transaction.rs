@@ -49,7 +49,7 @@ impl Session {
         let runs_script = transaction.proposed().any(|(spec, _)| matches!(spec.handler, Handler::Script(_)));
         let needs_coordinator = !matches!(shard_map, ShardMap::Single(_)) && needs_coordinator(&transaction)
             || self.context.renames.differs_for_scripts() && transaction.runs_scripts()
-            || self.tracking.tracks_reads_of(&transaction) && runs_script;
+            || self.tracking.remembers_keys() && runs_script;
         let links = self.proxy.links.as_mut()?;
         let (slots, watch) = (slots_of(&transaction), links.watch.take());
         let mut queued = QueuedTransaction { slots, watch, selects: false, runs_script, needs_coordinator };
