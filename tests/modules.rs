@@ -10,6 +10,7 @@ mod probabilistic;
 mod search;
 mod search_copies;
 mod search_libraries;
+mod search_lifetimes;
 mod timeseries;
 
 use crate::harness::nodes::{FREE_PORT, Nodes};

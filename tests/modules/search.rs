@@ -48,7 +48,7 @@ fn results(client: &mut Client) -> [Value; 7] {
 }
 
 #[track_caller]
-fn total(client: &mut Client, line: &str) -> i64 {
+pub(super) fn total(client: &mut Client, line: &str) -> i64 {
     let reply = client.run(line);
     assert!(!reply.is_error(""), "{line}: {reply:?}");
     let Value::Integer(total) = reply.elements()[0] else { panic!("{line}: {reply:?}") };
@@ -56,7 +56,7 @@ fn total(client: &mut Client, line: &str) -> i64 {
 }
 
 /// Three masters, an operator, and a proxy client that has created the index and 200 documents.
-fn cluster() -> (Nodes, Admin, Client) {
+pub(super) fn cluster() -> (Nodes, Admin, Client) {
     let ports = ["admin", "proxy"].map(|name| format!("{name}-port {FREE_PORT}"));
     let nodes = Nodes::create_with(3, 0, &[&ports[0], &ports[1], "proxy-timeout 3000"]);
     let (operator, mut proxy) = (Admin::of(&nodes.list), Client::connect(nodes.proxy_port(0)));
@@ -346,18 +346,6 @@ fn what_the_previous_release_cannot_load_needs_the_new_formats() {
 }
 
 #[test]
-fn an_index_cannot_leave_out_existing_keys() {
-    let server = Server::start(&[]);
-    let mut client = server.client();
-    refuses(
-        &mut client,
-        "FT.CREATE new skipinitialscan SCHEMA t TEXT",
-        "SKIPINITIALSCAN of FT.CREATE is not supported",
-    );
-    run_all(&mut client, &["FT.CREATE new PREFIX 1 SKIPINITIALSCAN SCHEMA SKIPINITIALSCAN TEXT"]);
-}
-
-#[test]
 fn indexes_count_towards_maxmemory_only_by_a_directive() {
     let server = Server::start(&["--maxmemory", "2mb"]);
     let mut client = server.client();
@@ -391,4 +379,21 @@ fn the_default_dialect_applies_on_all_shards_and_outlasts_a_restart() {
     wait_for("a result", || {
         Some(nodes.client(2).run(query)).filter(|reply| *reply == Value::Array(vec![Value::Integer(100)]))
     });
+}
+
+#[test]
+fn a_setting_keeps_its_value_for_any_reader_and_changes_only_for_an_administrator() {
+    let trio = Trio::start(&[]);
+    wait_for("three voters", || trio.all_vote().then_some(()));
+    let leader = trio.leader();
+    let (keep, change) = ("FT.CONFIG SET DEFAULT_DIALECT 1", "FT.CONFIG SET DEFAULT_DIALECT 2");
+    run_all(&mut trio.nodes[trio.others(leader)[0]].client(), &[keep, "FT.CONFIG SET ON_TIMEOUT FAIL"]);
+    let mut client = trio.nodes[leader].client();
+    run_all(&mut client, &["SELECT 1", keep, "SELECT 0", "MULTI", keep, change]);
+    let replies = client.run("EXEC");
+    assert!(replies.elements()[0] == Value::ok() && replies.elements()[1].is_error("ERR FT.CONFIG"), "{replies:?}");
+    run_all(&mut client, &["ACL SETUSER reader on nopass ~* +@read", "AUTH reader any", keep]);
+    refuses(&mut client, change, "NOPERM");
+    run_all(&mut trio.nodes[leader].client(), &[change]);
+    run_all(&mut client, &[change]);
 }

@@ -77,11 +77,11 @@ fn a_saved_file_is_loaded_and_imported() {
 #[test]
 fn an_unsupported_index_in_an_append_only_file_is_named() {
     let (target, folder) = (Server::start(&[]), Directory::new());
-    let lines = ["FT.CREATE old SCHEMA t TAG", "FLUSHALL", "_FT._CREATEIFNX maps TEMPORARY 5 SCHEMA area GEOSHAPE"];
+    let lines = ["FT.CREATE old SCHEMA t TAG", "FLUSHALL", "_FT._CREATEIFNX maps SCHEMA area RASTER"];
     let command = |line: &&str| encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
     std::fs::write(folder.join("log.aof"), lines.iter().chain(&BOOKS).flat_map(command).collect::<Vec<_>>()).unwrap();
     let import = format!("import {} --into {}", folder.join("log.aof").display(), address(target.port));
-    let reason = "the search index maps: the option TEMPORARY of FT.CREATE is not supported";
+    let reason = "the search index maps: SEARCH_PARSE_ARGS Invalid field type for field `area`";
     admin_says(&import, false, reason);
     admin_says(&format!("{import} --skip-unsupported"), true, reason);
     assert_eq!(target.client().run("FT._LIST").elements().iter().map(Value::text).collect::<Vec<_>>(), ["books"]);

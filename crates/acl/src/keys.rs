@@ -32,7 +32,7 @@ pub(crate) struct Access(u8);
 impl Access {
     const NEITHER: Self = Self(0);
     pub(crate) const READ: Self = Self(1);
-    const WRITE: Self = Self(2);
+    pub(crate) const WRITE: Self = Self(2);
     const BOTH: Self = Self(3);
 
     const fn with(self, other: Self) -> Self {
@@ -120,10 +120,10 @@ impl Keys {
         patterns.iter().any(|known| known.access.contains(Access::WRITE))
     }
 
-    /// The patterns of the keys that may be read.
-    pub(crate) fn readable(&self) -> Vec<&[u8]> {
+    /// The patterns of the keys that have this access.
+    pub(crate) fn patterns(&self, access: Access) -> Vec<&[u8]> {
         let Self::Matching(patterns) = self else { return vec![b"*"] };
-        patterns.iter().filter(|known| known.access.contains(Access::READ)).map(|known| known.pattern.text()).collect()
+        patterns.iter().filter(|known| known.access.contains(access)).map(|known| known.pattern.text()).collect()
     }
 
     /// Returns the argument position of the first key that the call may not access. Call it only for commands with real

@@ -116,7 +116,12 @@ impl Selector {
 
     /// The patterns of the keys that the selector allows reading.
     pub(crate) fn readable_keys(&self) -> Vec<&[u8]> {
-        self.keys.readable()
+        self.keys.patterns(Access::READ)
+    }
+
+    /// The patterns of the keys that the selector allows writing.
+    pub(crate) fn writable_keys(&self) -> Vec<&[u8]> {
+        self.keys.patterns(Access::WRITE)
     }
 
     /// Whether the selector has every pattern and database in which `other` allows reading.

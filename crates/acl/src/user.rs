@@ -63,6 +63,9 @@ pub struct User {
 }
 
 impl User {
+    /// The name of [`Self::internal`].
+    pub const INTERNAL_NAME: &[u8] = b"(cairn internal)";
+
     /// Creates a user who cannot log in and may do nothing. ACL SETUSER starts from such a user.
     pub(crate) fn new(name: &[u8], default: PubSubDefault) -> Self {
         let selectors = vec![Selector::new(default == PubSubDefault::AllChannels)];
@@ -73,6 +76,12 @@ impl User {
     /// Creates the user `default` of a new server: it has no password and all permissions.
     pub fn unrestricted_default() -> Self {
         Self::stored(b"user default on nopass ~* &* +@all").expect("these rules are right")
+    }
+
+    /// Creates the user as whom a node runs commands of its own. No client can log in as this user, because no list of
+    /// users can have a name with a space.
+    pub fn internal() -> Self {
+        Self { name: Self::INTERNAL_NAME.to_vec(), ..Self::unrestricted_default() }
     }
 
     /// Parses a line that [`User::line`] or [`User::script_line`] has written, perhaps in another version.
@@ -295,9 +304,17 @@ impl User {
 
     /// Whether the user may read every key of database 0 that begins with this prefix.
     pub fn may_read_prefix(&self, spec: &Spec, arguments: Arguments<'_>, prefix: &[u8]) -> bool {
-        let is_open_ended = |pattern: &[u8]| pattern.ends_with(b"*") && !pattern.ends_with(b"\\*");
-        let covers = |pattern| is_open_ended(pattern) && keyspace::matches_glob(pattern, prefix, false);
-        self.readable_keys(spec, arguments, 0).into_iter().any(covers)
+        self.readable_keys(spec, arguments, 0).into_iter().any(|pattern| covers_prefix(pattern, prefix))
+    }
+
+    /// Whether the user may run DEL on every key of database 0 that begins with this prefix.
+    pub fn may_delete_prefix(&self, prefix: &[u8]) -> bool {
+        let (mut raw, mut ranges) = (Vec::new(), resp::ArgumentRanges::default());
+        resp::write_command(&mut raw, [b"DEL", prefix]);
+        let arguments = resp::parse_stored(&raw, &mut ranges).expect("just written");
+        let row = catalog().row(commands::lookup(b"DEL").expect("it has a row"));
+        let allowing = self.selectors.iter().filter(|selector| selector.check(&row, arguments, 0).is_ok());
+        allowing.flat_map(Selector::writable_keys).any(|pattern| covers_prefix(pattern, prefix))
     }
 
     /// Whether the user may subscribe to a channel or a pattern. When a user's rules change, the server disconnects the
@@ -368,4 +385,9 @@ impl fmt::Debug for User {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&String::from_utf8_lossy(&self.written(&self.selectors, &[])))
     }
+}
+
+/// Whether a pattern matches every key that begins with this prefix.
+fn covers_prefix(pattern: &[u8], prefix: &[u8]) -> bool {
+    pattern.ends_with(b"*") && !pattern.ends_with(b"\\*") && keyspace::matches_glob(pattern, prefix, false)
 }

@@ -1,10 +1,11 @@
 //! An I/O thread: runs connections from accept to close, and gives them the replies from its inbox.
 
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use platform::{Socket, tasks};
 use proxy::transaction::recovery::recover_transactions;
+use raft::Clock;
 use shard::Delivery;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -13,12 +14,13 @@ use crate::admin::health::announced;
 use crate::client::mailbox::Mailboxes;
 use crate::client::registry::Client;
 use crate::connection::{Connection, Io};
-use crate::peers;
 use crate::pubsub::{PubSub, Subscriptions};
 use crate::replication::{second_master, step_down};
 use crate::service::Service;
 use crate::session::Session;
 use crate::wake_queue::WakeQueue;
+use crate::{peers, temporary_indexes};
+use adapters::Transport;
 
 /// How many accepted connections may wait for one I/O thread.
 pub(crate) const ACCEPTED_MAX: usize = 1024;
@@ -79,7 +81,8 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
     };
     let saving = (number == 0).then(|| tasks::spawn(Arc::clone(&io.node).follow_save_points()));
     let stepping_down = (number == 0).then(|| tasks::spawn(step_down::watch(Arc::clone(&io.node))));
-    let upkeep = (number == 0).then(|| tasks::spawn(upkeep(Arc::clone(&io.node))));
+    let upkeep =
+        (number == 0).then(|| tasks::spawn(upkeep(Arc::clone(&io.node), Rc::downgrade(&io), Rc::clone(&pubsub))));
     let exchanging =
         (number == 0).then(|| tasks::spawn(peers::run(Arc::clone(&io.node.control), Arc::clone(&io.node.notifier))));
     let wake_queue = Arc::new(WakeQueue::default());
@@ -101,7 +104,7 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
 }
 
 /// The periodic work of the whole node.
-async fn upkeep(node: Arc<Service>) {
+async fn upkeep(node: Arc<Service>, io: Weak<Io>, pubsub: Rc<PubSub>) {
     tokio::join!(
         node.backend.close_idle_connections(),
         node.proxy.request_ids.release_idle_sessions(),
@@ -109,8 +112,21 @@ async fn upkeep(node: Arc<Service>) {
         node.evict_clients_for_writes(),
         second_master::watch(&node),
         announced::watch(&node),
-        recover_transactions(&node.proxy)
+        recover_transactions(&node.proxy),
+        temporary_indexes::expire_regularly(&node, || connect_internally(&io.upgrade()?, &pubsub))
     );
+}
+
+/// Creates a connection without a socket, on which the node runs commands of its own.
+fn connect_internally(io: &Rc<Io>, pubsub: &Rc<PubSub>) -> Option<Box<Connection>> {
+    let address = "internal:0".to_owned();
+    let client =
+        io.node.clients.admit(address.clone(), address, Transport::Plain, io.node.clock.wall_ms(), usize::MAX)?;
+    let (route, mailbox) = io.mailboxes.register(io.number, Arc::clone(&client));
+    let subscriptions = Subscriptions::new(pubsub, &mailbox);
+    let mut session = Session::new(Arc::clone(&io.node), Arc::clone(&client), Arc::clone(&io.tally), subscriptions);
+    session.login.become_named(&io.node, &client, acl::User::INTERNAL_NAME);
+    Some(Box::new(Connection::new(Rc::clone(io), (route, mailbox), session)))
 }
 
 fn start_commits(io: &Io) -> JoinHandle<()> {

@@ -59,6 +59,7 @@ mod scripts;
 mod service;
 mod session;
 mod shutdown;
+mod temporary_indexes;
 mod tracking;
 mod wake_queue;
 

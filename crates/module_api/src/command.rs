@@ -26,6 +26,8 @@ pub enum Handler {
     Grow(WriteFn),
     /// The node: the command changes the definitions of search indexes, which belong to the cluster.
     IndexChange,
+    /// A read, unless it would change a setting of the search indexes. Then the node runs it as an `IndexChange`.
+    IndexSetting(ReadFn),
     /// The node: the command reads or closes one of its [`crate::Cursor`]s.
     Cursor,
     /// Nothing: the command only has subcommands.

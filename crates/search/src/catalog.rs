@@ -5,17 +5,17 @@ mod comparison;
 mod settings;
 mod words;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use module_api::{Args, Error, Outcome};
 use resp::{ArgumentRanges, Arguments, Reply, parse_stored, write_command};
 
-pub(crate) use self::settings::{DEFAULT_DIALECT, FIXED_SETTINGS};
+pub(crate) use self::settings::{DEFAULT_DIALECT, FIXED_SETTINGS, parse_setting};
 pub(crate) use self::words::{Synonyms, WordLists, WordSet};
 use crate::arguments::keyword;
 use crate::definition::Definition;
-use crate::error::{no_index, over_limit, unknown_argument};
+use crate::error::{no_index, over_limit, unknown_argument, unsupported};
 
 const INDEXES_MAX: usize = 4096;
 const ALIASES_MAX: usize = 4 * INDEXES_MAX;
@@ -36,6 +36,8 @@ pub struct Catalog {
     /// By the name of the index.
     synonyms: Arc<BTreeMap<Vec<u8>, Arc<Synonyms>>>,
     pub(crate) dictionaries: Arc<WordLists>,
+    /// The indexes that a client has created with SKIPINITIALSCAN. A copy of the catalog for another server lacks them.
+    pub(crate) unscanned: Arc<BTreeSet<Vec<u8>>>,
     /// DEFAULT_DIALECT, unless it is 1.
     dialect: Option<u8>,
 }
@@ -101,24 +103,33 @@ impl Catalog {
         }
     }
 
-    /// Refuses a client's FT.CREATE with SKIPINITIALSCAN: FT.DROPINDEX DD would delete the keys that the option should
-    /// skip. An import drops the option, as Redis does when it loads a file.
-    pub fn refuse_skipped_scan(command: Arguments<'_>) -> Outcome {
+    /// Whether a command drops a temporary index, whose documents always go with it, as in Redis.
+    pub fn drops_temporary(&self, command: Arguments<'_>) -> bool {
+        let is_temporary = |name| self.get(name).is_ok_and(|definition| definition.idle_seconds_max.is_some());
+        matches!(Change::of(command.name()), Some((Change::DropIndex, _)))
+            && command.len() == 2
+            && command.get(1).is_some_and(is_temporary)
+    }
+
+    /// For an FT.CREATE with TEMPORARY: the prefixes of the keys that the index will delete.
+    pub fn expiring_prefixes(command: Arguments<'_>) -> Vec<Vec<u8>> {
         let is_create = matches!(Change::of(command.name()), Some((Change::Create, _)));
-        if is_create && Definition::skips_initial_scan(command) {
-            return Err(Error::err(
-                "the option SKIPINITIALSCAN of FT.CREATE is not supported: an index has all its keys",
-            ));
-        }
-        Ok(())
+        let definition = is_create.then(|| Definition::parse(command.raw()).ok()).flatten();
+        definition.filter(|new| new.idle_seconds_max.is_some()).map(|new| new.prefixes).unwrap_or_default()
     }
 
-    /// Builds a catalog from the result of [`Self::commands`].
+    /// Whether a valid FT.CONFIG SET gives a setting another value.
+    pub fn is_reconfigured_by(&self, command: Arguments<'_>) -> bool {
+        let dialect = parse_setting(&mut Args::new(command, 2)).ok().flatten();
+        dialect.is_some_and(|dialect| usize::from(dialect) != self.default_dialect())
+    }
+
+    /// Builds a copy for another server from the result of [`Self::commands`] or [`Self::stored_commands`].
     pub fn load(commands: &[impl AsRef<[u8]>]) -> Outcome<Self> {
-        Self::default().reload(commands)
+        Ok(Self { unscanned: Arc::default(), ..Self::default().reload(commands)? })
     }
 
-    /// Like [`Self::load`], but shares the definitions that this catalog has too.
+    /// Builds a catalog from the result of [`Self::stored_commands`]. Shares the definitions that this catalog has too.
     pub fn reload(&self, commands: &[impl AsRef<[u8]>]) -> Outcome<Self> {
         let mut catalog = Self::default();
         let mut ranges = ArgumentRanges::default();
@@ -131,6 +142,7 @@ impl Catalog {
                 }
                 None => catalog.apply(command)?,
             }
+            catalog.record_skipped_scan(command);
         }
         Ok(catalog)
     }
@@ -143,6 +155,7 @@ impl Catalog {
     /// Whether version 0.3.0 can load this catalog.
     pub fn is_known_to_0_3(&self) -> bool {
         self.synonyms.is_empty()
+            && self.unscanned.is_empty()
             && self.without_indexes().is_empty()
             && self.definitions().all(|one| one.is_known_to_0_3())
     }
@@ -163,6 +176,18 @@ impl Catalog {
         self.commands_since(&Self::default())
     }
 
+    /// Like [`Self::commands`], with SKIPINITIALSCAN. Only the shards of the same cluster can follow that option.
+    pub fn stored_commands(&self) -> Vec<Vec<u8>> {
+        let mut commands = self.commands();
+        // They begin with one FT.CREATE for each index.
+        for (raw, definition) in commands.iter_mut().zip(self.definitions()) {
+            if self.unscanned.contains(&definition.name) {
+                *raw = definition.command_without_scan();
+            }
+        }
+        commands
+    }
+
     /// The commands that turn `earlier` into this catalog, as RESP arrays. An altered index is dropped and created.
     pub fn commands_since(&self, earlier: &Self) -> Vec<Vec<u8>> {
         let is_kept = |name: &[u8]| {
@@ -170,7 +195,10 @@ impl Catalog {
             both.is_some_and(|(now, before)| now.command == before.command)
                 && earlier.groups(name).without(&self.groups(name)).is_empty()
         };
-        let dropped = earlier.names().filter(|name| !is_kept(name)).map(|name| encode([b"FT.DROPINDEX", name]));
+        let dropped = earlier.definitions().filter(|old| !is_kept(&old.name)).map(|old| match old.idle_seconds_max {
+            Some(_) => encode([b"FT.DROPINDEX", &old.name, b"_FORCEKEEPDOCS"]),
+            None => encode([b"FT.DROPINDEX", &old.name]),
+        });
         let deleted =
             earlier.aliases.iter().filter(|(alias, name)| is_kept(name) && !self.aliases.contains_key(*alias));
         let deleted = deleted.map(|(alias, _)| encode([b"FT.ALIASDEL", alias]));
@@ -222,6 +250,20 @@ impl Catalog {
         Ok(next)
     }
 
+    /// Like [`Self::changed`], and follows SKIPINITIALSCAN. An import ignores that option, as Redis does when it loads a
+    /// file, because it may create the index after later writes.
+    pub fn changed_by_client(&self, command: Arguments<'_>) -> Outcome<Self> {
+        let mut next = self.changed(command)?;
+        next.record_skipped_scan(command);
+        Ok(next)
+    }
+
+    fn record_skipped_scan(&mut self, command: Arguments<'_>) {
+        if Change::of(command.name()) == Some((Change::Create, false)) && Definition::skips_initial_scan(command) {
+            Arc::make_mut(&mut self.unscanned).extend(command.get(1).map(Vec::from));
+        }
+    }
+
     /// The names or aliases of the existing indexes that a command would change.
     pub fn changed_names(command: Arguments<'_>) -> impl Iterator<Item = &[u8]> {
         let count = match Change::of(command.name()) {
@@ -262,7 +304,7 @@ impl Catalog {
             },
             Change::Configure if keyword(name) != "SET" => Err(unknown_argument(name)),
             Change::Configure => {
-                self.dialect = settings::parse_change(&mut args)?.or(self.dialect).filter(|dialect| *dialect != 1);
+                self.dialect = parse_setting(&mut args)?.or(self.dialect).filter(|dialect| *dialect != 1);
                 Ok(())
             }
             Change::AddSynonyms => self.add_synonyms(name, &mut args),
@@ -297,7 +339,13 @@ impl Catalog {
 
     fn alter(&mut self, name: &[u8], args: &mut Args<'_>, may_repeat: bool) -> Outcome {
         let old = Arc::clone(self.get(name)?);
-        args.keyword("SKIPINITIALSCAN");
+        if old.idle_seconds_max.is_some() {
+            // The change feed would drop and create the index, and Redis would delete its documents.
+            return Err(unsupported("FT.ALTER of a TEMPORARY index"));
+        }
+        if !args.keyword("SKIPINITIALSCAN") {
+            Arc::make_mut(&mut self.unscanned).remove(&old.name);
+        }
         args.keyword("SCHEMA").then_some(()).ok_or("ALTER must be followed by SCHEMA")?;
         args.keyword("ADD").then_some(()).ok_or("Unknown action passed to ALTER SCHEMA")?;
         let mut first = args.clone();
@@ -435,6 +483,7 @@ mod tests {
             "FT.CREATE i ON JSON SCORE_FIELD $.größe SCHEMA $.a TEXT",
             "FT.CREATE i SCHEMA s GEOSHAPE",
             "FT.CREATE i LANGUAGE chinese SCHEMA t TEXT",
+            "FT.CREATE i TEMPORARY 5 SCHEMA t TEXT",
             "FT.DICTADD d word",
             "FT.CONFIG SET DEFAULT_DIALECT 2",
         ] {
@@ -450,6 +499,18 @@ mod tests {
         assert_eq!([target.with_new(&source), target.with(&source)].map(|all| all.default_dialect()), [1, 2]);
         assert!(!source.has_dialect_conflict(&target) && !source.has_dialect_conflict(&source));
         assert_eq!(Catalog::default().with_new(&source).default_dialect(), 2);
+    }
+
+    #[test]
+    fn only_the_shards_of_the_same_cluster_skip_a_scan() {
+        let raw = encode([b"FT.CREATE", b"new", b"SKIPINITIALSCAN", b"SCHEMA", b"t", b"TEXT"]);
+        let mut ranges = ArgumentRanges::default();
+        let others = of(&["FT.CREATE a SKIPINITIALSCAN SCHEMA t TEXT", "FT.CREATE z SCHEMA t TEXT", "FT.ALIASADD b z"]);
+        let catalog = others.changed_by_client(parse_stored(&raw, &mut ranges).unwrap()).unwrap();
+        assert!(!catalog.is_known_to_0_3());
+        let stored = catalog.stored_commands();
+        assert_eq!(*catalog.reload(&stored).unwrap().unscanned, [b"new".to_vec()].into());
+        assert_eq!(Catalog::load(&stored).unwrap().stored_commands(), catalog.commands());
     }
 
     #[test]

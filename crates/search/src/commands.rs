@@ -64,8 +64,14 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("FT.ALTER", -5, Handler::IndexChange, "1.0.0", "index SCHEMA ADD field...", "Adds fields to an index."),
     row("FT.CONFIG", -2, Handler::Container, "1.0.0", "", "Reads or changes the settings of search."),
     row("FT.CONFIG|GET", 3, Handler::Read(config::get), "1.0.0", "option", "Returns settings of search."),
-    row("FT.CONFIG|SET", 4, Handler::IndexChange, "1.0.0", "option value", "Sets the default dialect of queries.")
-        .dangerous(),
+    row(
+        "FT.CONFIG|SET",
+        4,
+        Handler::IndexSetting(config::set),
+        "1.0.0",
+        "option value",
+        "Sets the default dialect of queries.",
+    ),
     row(
         "FT.CREATE",
         -5,
@@ -73,7 +79,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         "1.0.0",
         "index [ON data-type=(HASH|JSON)] [PREFIX prefixes=(count:integer prefix...)] [FILTER filter] \
          [LANGUAGE language] [LANGUAGE_FIELD language-field] [SCORE score:double] [SCORE_FIELD score-field] \
-         [STOPWORDS stop-words=(count:integer [word...])] SCHEMA field...",
+         [TEMPORARY seconds:integer] [SKIPINITIALSCAN] [STOPWORDS stop-words=(count:integer [word...])] SCHEMA field...",
         "Creates an index over hashes or JSON documents.",
     ),
     row(

@@ -15,7 +15,7 @@ use resp::{ArgumentRanges, Arguments, parse_stored, write_command};
 pub(crate) use self::field::{Field, FieldKind, Location};
 use crate::analysis::{Language, StopWords, lowercase};
 use crate::arguments::{OptionValues, keyword};
-use crate::error::{bad_arguments, bad_query, over_limit, shown, unknown_argument, unsupported};
+use crate::error::{bad_arguments, bad_query, over_limit, shown, unknown_argument};
 
 const DEFINITION_BYTES_MAX: usize = 1 << 20;
 const FIELDS_MAX: usize = 1024;
@@ -64,6 +64,8 @@ pub(crate) struct Definition {
     /// Those of [`FLAGS`] that were given, in that order.
     pub(crate) options: Vec<&'static str>,
     pub(crate) indexes_all: bool,
+    /// TEMPORARY: the index and its documents are deleted after this time without a query or a write.
+    pub(crate) idle_seconds_max: Option<usize>,
     pub(crate) fields: Vec<Field>,
     /// The weight of each TEXT field: how many times an occurrence counts.
     pub(crate) text_weights: Vec<f64>,
@@ -93,7 +95,7 @@ impl Definition {
             let field = Field::parse(&mut args, definition.key_type, definition.text_weights.len())?;
             definition.add(Field { words_end: arguments.len() - skipped.len() - args.remaining(), ..field })?;
         }
-        // An index always has all its keys. A Redis that gets the definition must not skip them either.
+        // Another server that gets the definition cannot know which keys are older than the index.
         let words = arguments.iter().enumerate().filter(|(at, _)| !skipped.contains(&(arguments.len() - at)));
         let mut command = Vec::new();
         write_command(&mut command, words.map(|(_, word)| word).collect::<Vec<_>>());
@@ -103,6 +105,17 @@ impl Definition {
     /// Whether an FT.CREATE has the option SKIPINITIALSCAN, which a definition does not keep.
     pub(crate) fn skips_initial_scan(command: Arguments<'_>) -> bool {
         Self::default().parse_options(&mut Args::new(command, 2)).is_ok_and(|skipped| !skipped.is_empty())
+    }
+
+    /// The command with the option SKIPINITIALSCAN.
+    pub(crate) fn command_without_scan(&self) -> Vec<u8> {
+        let mut ranges = ArgumentRanges::default();
+        let mut words: Vec<&[u8]> =
+            parse_stored(&self.command, &mut ranges).expect("it was parsed before").iter().collect();
+        words.insert(2, b"SKIPINITIALSCAN");
+        let mut command = Vec::new();
+        write_command(&mut command, words);
+        command
     }
 
     /// Returns where SKIPINITIALSCAN stands, counted from the end of the command.
@@ -136,7 +149,7 @@ impl Definition {
                 flag if FLAGS.contains(&flag) => drop(flags.insert(flag.to_owned())),
                 "ASYNC" | "NOSCOREIDX" => (),
                 "SKIPINITIALSCAN" => _ = skipped.insert(args.remaining() + 1),
-                "TEMPORARY" => return Err(unsupported("the option TEMPORARY of FT.CREATE")),
+                "TEMPORARY" => self.idle_seconds_max = Some(args.count_of("TEMPORARY", 1..=u32::MAX as usize)?),
                 _ => return Err(unknown_argument(word)),
             }
         }
@@ -176,6 +189,7 @@ impl Definition {
         let mut paths = locations.map(|location| &location.text).chain(filtered);
         self.language.is_known_to_0_3()
             && self.payload_field.is_none()
+            && self.idle_seconds_max.is_none()
             && self.options.iter().all(|option| FLAGS_OF_0_3.contains(option))
             && self.fields.iter().all(Field::is_known_to_0_3)
             && (self.key_type == KeyType::Hash || paths.all(|path| JsonPath::is_known_to_0_3(path)))

@@ -60,6 +60,8 @@ pub(crate) struct Failures {
 #[derive(Clone)]
 pub(crate) struct Index {
     pub(crate) definition: Arc<Definition>,
+    /// With SKIPINITIALSCAN: the index leaves out the keys up to this revision.
+    pub(crate) skipped_revision: Option<u64>,
     ids: OrderedMap<Arc<[u8]>, DocumentId>,
     documents: Slab<Document>,
     /// The documents that queries see.
@@ -80,10 +82,11 @@ pub(crate) struct Index {
 }
 
 impl Index {
-    pub(crate) fn new(definition: Arc<Definition>) -> Self {
+    pub(crate) fn new(definition: Arc<Definition>, skipped_revision: Option<u64>) -> Self {
         Self {
             fields: definition.fields.iter().map(FieldIndex::new).collect(),
             definition,
+            skipped_revision,
             ids: OrderedMap::default(),
             documents: Slab::default(),
             live: Arc::default(),
@@ -104,6 +107,12 @@ impl Index {
         // The scan meets the keys that have failed again.
         self.failures = OrderedMap::default();
         self.definition = definition;
+    }
+
+    /// For a temporary index: the rest of its timeout, which began with its last use here, or at `since_ms`.
+    pub(crate) fn expires_in_ms(&self, since_ms: u64, now_ms: u64) -> Option<u64> {
+        let timeout_ms = self.definition.idle_seconds_max? as u64 * 1000;
+        Some((self.usage.last_used_ms().max(since_ms) + timeout_ms).saturating_sub(now_ms))
     }
 
     /// Whether the index has this key with all fields.
@@ -155,6 +164,7 @@ impl Index {
     /// more than that waits. `stored` is `None` if the key is gone.
     pub(crate) fn update(&mut self, key: &[u8], stored: Option<&IndexedKey>, now_ms: u64, room_bytes: &mut usize) {
         let (definition, context) = (Arc::clone(&self.definition), Context::of_entry(0, now_ms, 0));
+        let stored = stored.filter(|stored| Some(stored.revision) > self.skipped_revision);
         let content = stored.and_then(|stored| content_of(&definition, key, stored, &context).transpose());
         let bytes_before = self.memory().total();
         self.waiting.remove(key);

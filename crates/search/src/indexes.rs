@@ -21,6 +21,7 @@ pub use self::growth::IndexGrowth;
 use self::prefixes::Prefixes;
 use crate::catalog::Catalog;
 use crate::index::{Index, ValueIndex};
+use crate::skipped_scans::SkippedScans;
 use crate::vector::GraphChange;
 
 /// A step of background work ends after this many keys, or after values of this size.
@@ -88,14 +89,16 @@ pub struct IndexStats {
 }
 
 /// Makes the indexes of a keyspace match a catalog. Returns the indexes that were dropped.
-pub fn define_indexes(keyspace: &mut Keyspace, catalog: &Catalog) -> Option<Garbage> {
+pub fn define_indexes(keyspace: &mut Keyspace, catalog: &Catalog, skipped: &SkippedScans) -> Option<Garbage> {
     let mut old = keyspace.take_indexes::<Indexes>().unwrap_or_default();
     let mut room_bytes = keyspace.index_room_bytes();
     let mut indexes =
         Indexes { catalog: catalog.clone(), prefixes: Prefixes::of(catalog).into(), ..Indexes::default() };
     for definition in catalog.definitions() {
         let name = &definition.name[..];
-        let known = old.entries.get(name).map(|old| &old.index.definition);
+        let skipped_revision = skipped.revision_of(name);
+        let known = old.entries.get(name).filter(|old| old.index.skipped_revision == skipped_revision);
+        let known = known.map(|old| &old.index.definition);
         let entry = match known {
             Some(known) if known.command == definition.command => old.entries.remove(name).expect("it was found"),
             Some(known) if definition.extends(known) => {
@@ -104,7 +107,9 @@ pub fn define_indexes(keyspace: &mut Keyspace, catalog: &Catalog) -> Option<Garb
                 index.extend(Arc::clone(definition));
                 Entry::new(index, complete_count, keyspace, catalog, &mut room_bytes)
             }
-            _ => Entry::new(Index::new(Arc::clone(definition)), 0, keyspace, catalog, &mut room_bytes),
+            _ => {
+                Entry::new(Index::new(Arc::clone(definition), skipped_revision), 0, keyspace, catalog, &mut room_bytes)
+            }
         };
         indexes.entries.insert(name.into(), entry);
     }
@@ -125,6 +130,13 @@ pub fn indexing_factor(keyspace: &Keyspace) -> usize {
 pub fn index_bytes(keyspace: &Keyspace) -> usize {
     let entries = keyspace.indexes::<Indexes>().into_iter().flat_map(|indexes| indexes.entries.values());
     entries.map(|entry| entry.index.used_bytes()).sum()
+}
+
+/// The temporary indexes that this replica has not used for their whole timeout. It knows the queries since `since_ms`.
+pub fn idle_indexes(keyspace: &Keyspace, since_ms: u64, now_ms: u64) -> Vec<Arc<[u8]>> {
+    let entries = keyspace.indexes::<Indexes>().into_iter().flat_map(|indexes| &indexes.entries);
+    let is_idle = |index: &Index| index.expires_in_ms(since_ms, now_ms) == Some(0);
+    entries.filter(|(_, entry)| is_idle(&entry.index)).map(|(name, _)| Arc::clone(name)).collect()
 }
 
 /// Figures about the indexes of a keyspace.
@@ -221,6 +233,7 @@ impl Entry {
         catalog: &Catalog,
         room_bytes: &mut usize,
     ) -> Arc<Self> {
+        index.usage.touch(keyspace.clock_ms());
         let build = Build { next: ScanPosition::START, scanned_count: 0, indexed_bytes: 0, complete_field_count };
         let mut entry = Self { index, build: Some(build) };
         if keyspace.count_to_index() * catalog.names().len() <= FIRST_STEPS * STEP_KEYS {
@@ -278,8 +291,8 @@ impl SecondaryIndexes for Indexes {
         if changes.is_replaced {
             let old = self.entries.clone();
             for entry in self.entries.values_mut() {
-                *entry =
-                    Entry::new(Index::new(Arc::clone(&entry.index.definition)), 0, keyspace, &self.catalog, room_bytes);
+                let index = Index::new(Arc::clone(&entry.index.definition), entry.index.skipped_revision);
+                *entry = Entry::new(index, 0, keyspace, &self.catalog, room_bytes);
             }
             self.find_busy();
             return Some(Box::new(old));
@@ -293,6 +306,9 @@ impl SecondaryIndexes for Indexes {
             for name in self.prefixes.indexes_of(key) {
                 let entry = Arc::make_mut(self.entries.get_mut(name).expect("each definition has an index"));
                 entry.index.update(key, stored.as_ref(), keyspace.clock_ms(), room_bytes);
+                if entry.index.definition.idle_seconds_max.is_some() && entry.index.id_of(key).is_some() {
+                    entry.index.usage.touch(keyspace.clock_ms());
+                }
                 if entry.has_work() {
                     self.busy.insert(Arc::clone(name));
                 } else {

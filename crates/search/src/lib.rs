@@ -28,6 +28,7 @@ mod index;
 mod indexes;
 mod query;
 mod shape;
+mod skipped_scans;
 mod source;
 mod suggestions;
 mod vector;
@@ -35,7 +36,10 @@ mod vector;
 use module_api::{DataType, Family, Module, Packaging, RedisGaps};
 
 pub use catalog::Catalog;
-pub use indexes::{IndexGrowth, IndexStats, IndexWork, define_indexes, index_bytes, index_stats, indexing_factor};
+pub use indexes::{
+    IndexGrowth, IndexStats, IndexWork, define_indexes, idle_indexes, index_bytes, index_stats, indexing_factor,
+};
+pub use skipped_scans::SkippedScans;
 
 /// The module.
 pub static MODULE: Module = Module {

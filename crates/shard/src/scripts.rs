@@ -62,6 +62,8 @@ pub struct Scripts {
     pub callers: ScriptTable,
     /// The replicated time and Pub/Sub subscriber counts that scripts see when they run in a log entry.
     pub(crate) inputs: ScriptInputs,
+    /// Which keys the search indexes with SKIPINITIALSCAN leave out.
+    pub(crate) skipped_scans: search::SkippedScans,
 }
 
 /// Runs SCRIPT LOAD or SCRIPT FLUSH. Returns whether the command has succeeded.
@@ -146,7 +148,9 @@ impl Functions {
     fn next(&self, libraries: Libraries, indexes: Catalog, modules: Modules) -> Self {
         let codes = libraries.iter().map(|library| library.code.to_vec()).collect();
         let payload =
-            rdb::Definitions { libraries: codes, indexes: indexes.commands(), modules: modules.encode() }.dump().into();
+            rdb::Definitions { libraries: codes, indexes: indexes.stored_commands(), modules: modules.encode() }
+                .dump()
+                .into();
         Self { version: self.version + 1, payload, libraries, indexes, modules, ..Self::default() }.after(self)
     }
 
@@ -250,7 +254,7 @@ impl Scripts {
     }
 
     /// Appends the scripts in their snapshot format: the script cache, then the functions as `version u64 | length u32
-    /// | payload`. `callers` and `inputs` are not included.
+    /// | payload`. The other fields are not included.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         self.table.encode(out);
         let Functions { version, payload, .. } = &self.functions;

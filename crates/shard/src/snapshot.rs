@@ -19,6 +19,7 @@
 //!                21 (format >= 9) the RESP array with the result of the last check (check/record.rs)
 //!                22 (format >= 9) the manifests of the function libraries (manifest.rs in `scripting`)
 //!                23 (format >= 9) the replica from whose memory the data comes, u64 (check.rs)
+//!                24 (format >= 9) the RESP array of the indexes with SKIPINITIALSCAN (skipped_scans.rs in `search`)
 //! ```
 //!
 //! The apply thread freezes the state, which copies nothing. Encoding can take seconds, so another thread does it, one
@@ -66,7 +67,7 @@ const WITH_SECTIONS: u32 = 5;
 const WITH_SEMANTICS: u32 = 6;
 /// The snapshot format that adds the `REPLY_TABLE` section.
 const WITH_REQUESTS: u32 = 7;
-/// The snapshot format that adds the `TRANSACTIONS` section. The next format adds `CHECK`, `MANIFESTS` and `ORIGIN`,
+/// The snapshot format that adds the `TRANSACTIONS` section. The next format adds the sections from `CHECK` on,
 /// and tells version 0.3.0 that the group writes entries which that version cannot read.
 const WITH_TRANSACTIONS: u32 = 8;
 const USERS: u8 = 1;
@@ -81,6 +82,7 @@ const FEED: u8 = 20;
 const CHECK: u8 = 21;
 const MANIFESTS: u8 = 22;
 const ORIGIN: u8 = 23;
+const SKIPPED_SCANS: u8 = 24;
 
 /// The size of one encoded chunk of a snapshot. Encoding one takes a few ms.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -288,6 +290,7 @@ impl ShardMetadata<'_> {
         if let Some(origin) = self.origin.filter(|_| self.entry_format > TRANSACTIONS_FORMAT) {
             sections.push((ORIGIN, origin.0.to_le_bytes().to_vec()));
         }
+        sections.extend(self.scripts.skipped_scans.encode().map(|words| (SKIPPED_SCANS, words)));
         sections
     }
 }
@@ -396,6 +399,7 @@ fn decode_section(rest: &mut &[u8], state: &mut ShardState, manifests: &mut Mani
             state.feed = Some(Feed::parse(resp::parse_stored(content, &mut ranges).ok()?)?);
         }
         ORIGIN => state.origin = Some(raft::ReplicaId(u64::from_le_bytes(content.try_into().ok()?))),
+        SKIPPED_SCANS => state.scripts.skipped_scans = search::SkippedScans::decode(content)?,
         MANIFESTS => *manifests = Manifests::decode(content)?,
         CHECK => {
             let mut ranges = ArgumentRanges::default();

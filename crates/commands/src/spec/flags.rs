@@ -86,6 +86,8 @@ impl Flags {
     pub(crate) const STORES_OPTIONALLY: Self = Self(1 << 37);
     /// Removes as many elements as its count says, and only its reply holds them afterwards.
     pub(crate) const POPS_COUNT: Self = Self(1 << 38);
+    /// A read that the node runs as a change of the search indexes if it gives a setting another value.
+    pub const INDEX_SETTING: Self = Self(1 << 39);
 
     /// Whether all of these flags are set.
     pub const fn contains(self, flags: Self) -> bool {

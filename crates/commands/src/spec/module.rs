@@ -59,6 +59,9 @@ impl Spec {
                 let flags = Flags::WRITES.with(Flags::NOSCRIPT).with(Flags::NO_MULTI);
                 (Handler::Node(NodeCommand::IndexChange), flags, &[][..])
             }
+            module_api::Handler::IndexSetting(read) => {
+                (Handler::Read(Reader::Module(read)), Flags::INDEX_SETTING, &[][..])
+            }
             module_api::Handler::Cursor => (Handler::Node(NodeCommand::Cursor), Flags::NOSCRIPT, &[][..]),
             module_api::Handler::Container => (Handler::Container, Flags::default(), &[][..]),
         };

@@ -16,6 +16,7 @@ pub(crate) struct Client {
     /// The most steps of background work that search indexes get after each command.
     pub(crate) index_steps: usize,
     catalog: Catalog,
+    skipped_scans: search::SkippedScans,
     fieldsets: Fieldsets,
     seed: u64,
 }
@@ -32,6 +33,7 @@ impl Client {
             missed: Vec::new(),
             index_steps: usize::MAX,
             catalog: Catalog::default(),
+            skipped_scans: search::SkippedScans::default(),
             fieldsets: Fieldsets::default(),
             seed: 0,
         }
@@ -61,7 +63,7 @@ impl Client {
         context.semantics = self.semantics;
         match resolve(arguments) {
             Err(error) => reply.error(error.to_string()),
-            Ok(spec) => match spec.handler {
+            Ok(spec) => match self.handler_of(spec, arguments) {
                 Handler::Read(_) => {
                     run_read(spec, &self.keyspace, arguments, &context, &mut reply);
                     let missed = context.take_missed();
@@ -85,9 +87,10 @@ impl Client {
                     }
                     run_write(spec, &mut self.keyspace, arguments, &context, &mut reply);
                 }
-                Handler::Node(NodeCommand::IndexChange) => match self.catalog.changed(arguments) {
+                Handler::Node(NodeCommand::IndexChange) => match self.catalog.changed_by_client(arguments) {
                     Ok(catalog) => {
-                        search::define_indexes(&mut self.keyspace, &catalog);
+                        self.skipped_scans.follow(&catalog, self.keyspace.revision());
+                        search::define_indexes(&mut self.keyspace, &catalog, &self.skipped_scans);
                         catalog.write_reply(&self.catalog, arguments, &mut reply);
                         self.catalog = catalog;
                     }
@@ -101,5 +104,10 @@ impl Client {
             work.apply(&mut self.keyspace);
         }
         reply
+    }
+
+    fn handler_of(&self, spec: &commands::Spec, arguments: resp::Arguments<'_>) -> Handler {
+        let is_change = spec.flags.contains(Flags::INDEX_SETTING) && self.catalog.is_reconfigured_by(arguments);
+        if is_change { Handler::Node(NodeCommand::IndexChange) } else { spec.handler }
     }
 }

@@ -110,7 +110,10 @@ pub fn count_votes(control: &ControlPlane, group: GroupId, leader: Option<NodeId
 
 /// Outside of a cluster: how many replicas answer that have no vote.
 fn answering_learner_count(control: &ControlPlane) -> usize {
-    let learners = control.cluster().is_none().then(|| control.home().status().learners).unwrap_or_default();
+    if control.cluster().is_some() {
+        return 0;
+    }
+    let learners = control.home().status().learners;
     learners.values().filter(|learner| !learner.is_vote_only && node_answers(control, learner)).count()
 }
 

@@ -1,7 +1,9 @@
 //! Changes the definitions of search indexes. They share their version with the function libraries, and are proposed
 //! in the same way.
 
-use commands::Spec;
+use std::time::Duration;
+
+use commands::{Flags, Spec};
 use control::ShardMap;
 use proxy::merge::Merge;
 use proxy::plan::{self, Plan};
@@ -20,6 +22,7 @@ const DELETED_KEYS: usize = 1000;
 const NEEDS_UPGRADE: &str = "ERR this feature of search needs a newer version on some node, or hold-formats is set";
 const CHANGED: &str = "ERR another client has changed the index while its documents were deleted";
 const NOT_READABLE: &str = "NOPERM this user may not read all keys of the index, and so may not change it";
+const NOT_CONFIGURABLE: &str = "NOPERM this user may not run CONFIG SET, and so may not change a setting of search";
 const NOT_DELETABLE: &str = "NOPERM this user may not delete all documents of the index";
 
 /// `Err` has the encoded error reply.
@@ -30,13 +33,14 @@ impl Connection {
     pub(super) async fn change_indexes(&mut self, raw: &[u8]) {
         let mut ranges = ArgumentRanges::default();
         let command = parse_stored(raw, &mut ranges).expect("it was a command that decoded");
-        if let Err(why) = Catalog::refuse_skipped_scan(command) {
-            return self.exchange.reply.raw(&error(why));
-        }
-        if let Err(reply) = self.check_key_permissions(command).await {
+        if let Err(reply) = self.check_permissions(command).await {
             return self.exchange.reply.raw(&reply);
         }
-        let outcome = match command.get(1).filter(|_| Catalog::deletes_documents(command)) {
+        let drops_temporary = || {
+            current_functions(&self.io.node, &self.session.replica)
+                .is_ok_and(|all| all.indexes.drops_temporary(command))
+        };
+        let outcome = match command.get(1).filter(|_| Catalog::deletes_documents(command) || drops_temporary()) {
             Some(index) => self.drop_with_documents(index).await,
             None => self.change_catalog(&command.iter().collect::<Vec<_>>()).await,
         };
@@ -44,9 +48,19 @@ impl Connection {
         self.exchange.reply.raw(&reply);
     }
 
-    /// Refuses to change an index unless the user may read all keys with its prefixes.
-    async fn check_key_permissions(&mut self, command: Arguments<'_>) -> Step {
+    /// Refuses to change an index unless the user may read all keys with its prefixes. A setting needs the permission
+    /// for CONFIG SET, and a temporary index that for deleting its documents.
+    async fn check_permissions(&mut self, command: Arguments<'_>) -> Step {
         let spec = commands::resolve(command).expect("the session has resolved it");
+        if spec.flags.contains(Flags::INDEX_SETTING)
+            && !self.may_run(&[b"CONFIG", b"SET", b"search-default-dialect", b"1"])
+        {
+            return Err(error(NOT_CONFIGURABLE));
+        }
+        let user = self.session.login.user();
+        if !Catalog::expiring_prefixes(command).iter().all(|prefix| user.may_delete_prefix(prefix)) {
+            return Err(error(NOT_DELETABLE));
+        }
         // The proxy has checked the command of a backend connection.
         if self.session.client.is_backend() || self.session.login.user().may_read_all_keys(spec, command, 0) {
             return Ok(());
@@ -74,7 +88,7 @@ impl Connection {
         let (mut raw, mut ranges) = (Vec::new(), ArgumentRanges::default());
         resp::write_command(&mut raw, words.to_vec());
         let command = parse_stored(&raw, &mut ranges).expect("just written");
-        let [before, after] = self.propose_catalog(|catalog| catalog.changed(command).map_err(error)).await?;
+        let [before, after] = self.propose_catalog(|catalog| catalog.changed_by_client(command).map_err(error)).await?;
         let mut reply = resp::Reply::new(resp::Protocol::Resp2);
         after.write_reply(&before, command, &mut reply);
         Ok(reply.into_bytes())
@@ -130,6 +144,19 @@ impl Connection {
                 return self.change_catalog(&[b"FT.DROPINDEX", index]).await;
             }
         }
+    }
+
+    /// Drops a temporary index with its documents, if it has been idle on all shards. Otherwise returns how long it
+    /// still has.
+    pub(crate) async fn expire_index(&mut self, index: &[u8]) -> Step<Duration> {
+        let info = value_of(self.session.call_shards(&[b"FT.INFO", index], plan_query, Effect::None).await)?;
+        let Some(Value::Integer(left_ms)) = info.as_array().and_then(|fields| field(fields, b"expires_in_ms")) else {
+            return Err(error(CHANGED));
+        };
+        if *left_ms == 0 {
+            self.drop_with_documents(index).await?;
+        }
+        Ok(Duration::from_millis(left_ms.unsigned_abs()))
     }
 
     /// The name, the options, the rules and the fields of an index, as FT.INFO has them.

@@ -20,6 +20,11 @@ impl Session {
         Next::Deferred(Deferred::IndexChange(arguments.raw().to_vec()))
     }
 
+    /// Whether FT.CONFIG SET would change a setting.
+    pub(super) fn reconfigures_indexes(&self, arguments: Arguments<'_>) -> bool {
+        current_functions(&self.node, &self.replica).is_ok_and(|all| all.indexes.is_reconfigured_by(arguments))
+    }
+
     /// Whether a command is a FLUSHALL or a FLUSHDB after which indexes may have to be dropped, as in Redis.
     pub(super) fn flushes_indexes(&self, spec: &Spec) -> bool {
         let has_indexes =

@@ -71,7 +71,7 @@ fn an_index_is_refused_as_a_whole() {
     for (lines, reason) in [
         (&["FT.CREATE a SCHEMA s UNKNOWN", "FT.ALIASADD x a", "FT.ALTER a SCHEMA ADD t TAG"][..], "field type"),
         (&[CREATE, "FT.ALIASADD x a", "FT.ALTER x SCHEMA ADD p UNKNOWN"], "field type"),
-        (&["FT.CREATE a TEMPORARY 5 SCHEMA t TEXT", "_FT.SYNUPDATE a group car auto"], "TEMPORARY"),
+        (&["FT.CREATE a LANGUAGE klingon SCHEMA t TEXT", "_FT.SYNUPDATE a group car auto"], "language"),
     ] {
         let indexes = of(lines);
         let why = indexes.check(false).unwrap_err();

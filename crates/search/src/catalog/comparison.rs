@@ -18,6 +18,7 @@ impl Catalog {
     pub fn forget(&mut self, name: &[u8]) {
         Arc::make_mut(&mut self.synonyms).remove(name);
         Arc::make_mut(&mut self.definitions).remove(name);
+        Arc::make_mut(&mut self.unscanned).remove(name);
         Arc::make_mut(&mut self.aliases).retain(|alias, index| alias != name && index != name);
     }
 
@@ -56,6 +57,7 @@ impl Catalog {
         for name in other.differences(self) {
             if let Some(definition) = other.definitions.get(name) {
                 Arc::make_mut(&mut all.aliases).remove(name);
+                Arc::make_mut(&mut all.unscanned).remove(name);
                 Arc::make_mut(&mut all.definitions).insert(name.to_vec(), Arc::clone(definition));
                 let synonyms = Arc::make_mut(&mut all.synonyms);
                 synonyms.remove(name);
@@ -113,6 +115,7 @@ fn rules(of: &Definition) -> impl PartialEq {
         locations,
         stop_words,
         of.indexes_all,
+        of.idle_seconds_max,
         of.options.contains(&"NOFREQS"),
     )
 }

@@ -21,7 +21,7 @@ pub(crate) const FIXED_SETTINGS: [(&str, &str); 8] = [
 ];
 
 /// Parses the name and the value of FT.CONFIG SET. Returns the dialect, or `None` for a fixed setting with its value.
-pub(super) fn parse_change(args: &mut Args<'_>) -> Outcome<Option<u8>> {
+pub(crate) fn parse_setting(args: &mut Args<'_>) -> Outcome<Option<u8>> {
     let word = args.bytes()?;
     let name = keyword(word);
     let dialect = match FIXED_SETTINGS.iter().find(|(known, _)| *known == name) {

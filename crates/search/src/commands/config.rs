@@ -1,11 +1,11 @@
-//! FT.CONFIG GET. The catalog handles FT.CONFIG SET.
+//! FT.CONFIG GET, and an FT.CONFIG SET that changes nothing. The catalog handles changes.
 
 use keyspace::{Context, Keyspace};
 use module_api::{Args, Outcome};
 use resp::{Protocol, Reply};
 
 use super::view::catalog;
-use crate::catalog::{DEFAULT_DIALECT, FIXED_SETTINGS};
+use crate::catalog::{DEFAULT_DIALECT, FIXED_SETTINGS, parse_setting};
 
 pub(super) fn get(keyspace: &Keyspace, args: &mut Args<'_>, _: &Context, reply: &mut Reply) -> Outcome {
     let name = args.text()?;
@@ -25,5 +25,13 @@ pub(super) fn get(keyspace: &Keyspace, args: &mut Args<'_>, _: &Context, reply: 
         reply.simple(name);
         reply.bulk(value);
     }
+    Ok(())
+}
+
+pub(super) fn set(keyspace: &Keyspace, args: &mut Args<'_>, _: &Context, reply: &mut Reply) -> Outcome {
+    if parse_setting(args)?.is_some_and(|dialect| usize::from(dialect) != catalog(keyspace).default_dialect()) {
+        return Err("ERR FT.CONFIG SET cannot change a setting inside a transaction or a script".into());
+    }
+    reply.ok();
     Ok(())
 }

@@ -99,6 +99,7 @@ fn collect(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records:
     // Version 0.3.0 neither sends nor reads the rest.
     index.usage.counts().into_iter().for_each(|count| part.count(count));
     index.fields.iter().for_each(|field| part.count(field.vectors().map_or(0, VectorIndex::removed_count)));
+    index.expires_in_ms(0, now_ms).into_iter().for_each(|left_ms| part.count(left_ms as usize));
     records.push(part.into_record())
 }
 
@@ -108,6 +109,7 @@ fn write(_: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply: &mut Re
     let (mut progress, mut figures) = (1.0_f64, [0; Figure::Keys as usize + 1]);
     let mut fields = vec![FieldState::default(); definition.fields.len()];
     let mut uses = [0; DIALECT_COUNT];
+    let mut expires_in_ms = None;
     for mut part in records.iter().map(PartReader::new) {
         part.text()?;
         progress = progress.min(part.number()?);
@@ -124,11 +126,15 @@ fn write(_: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply: &mut Re
             uses.iter_mut().try_for_each(|most| part.count().map(|count| *most = count.max(*most)))?;
             fields.iter_mut().try_for_each(|field| part.count().map(|count| field.removed_count += count))?;
         }
+        if definition.idle_seconds_max.is_some() {
+            expires_in_ms = expires_in_ms.max(Some(part.count()?));
+        }
     }
     let mut pairs = schema::describe(&definition);
     let shapes = definition.fields.iter().zip(&fields).filter(|(field, _)| matches!(field.kind, FieldKind::Shape(_)));
     pairs.extend(sizes(|figure| figures[figure as usize], shapes.map(|(_, state)| state.bytes).sum()));
     pairs.extend(activity(&definition, &fields, progress, uses));
+    pairs.extend(expires_in_ms.map(|left_ms| ("expires_in_ms", Item::Count(left_ms))));
     Item::Map(pairs).write(reply);
     Ok(())
 }

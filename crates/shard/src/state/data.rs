@@ -72,7 +72,16 @@ impl Data {
     /// were replaced. Returns the indexes that were dropped.
     pub(crate) fn publish_definitions(&mut self) -> Option<keyspace::Garbage> {
         self.keyspace.set_loaded_types(self.scripts.functions.modules.table().types());
-        search::define_indexes(&mut self.keyspace, &self.scripts.functions.indexes)
+        let Scripts { functions, skipped_scans, .. } = &mut self.scripts;
+        // A new shard may get its first slots' keys before the definitions, and those keys may be newer than an index.
+        let has_slots = !matches!(&self.fence, Fence::Slots(fenced) if fenced.slots.is_empty());
+        skipped_scans.follow(&functions.indexes, if has_slots { self.keyspace.revision() } else { 0 });
+        search::define_indexes(&mut self.keyspace, &functions.indexes, skipped_scans)
+    }
+
+    /// See [`search::idle_indexes`].
+    pub fn idle_indexes(&self, since_ms: u64, now_ms: u64) -> Vec<std::sync::Arc<[u8]>> {
+        search::idle_indexes(&self.keyspace, since_ms, now_ms)
     }
 
     /// Figures about the search indexes.

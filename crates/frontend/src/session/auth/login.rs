@@ -82,7 +82,7 @@ impl Login {
         let (version, users) = users_now(node);
         let name = self.identity.user.name();
         let Some(user) = users.find(name) else {
-            return node.auth.job_logins.find(name, node.clock.monotonic_ns()).is_some();
+            return name == User::INTERNAL_NAME || node.auth.job_logins.find(name, node.clock.monotonic_ns()).is_some();
         };
         if !subscriptions.all(|to, name| user.may_subscribe(to, name)) {
             return false;
@@ -124,7 +124,8 @@ impl Login {
             return true;
         }
         let (version, users) = users_now(node);
-        let found = users.find(name).cloned();
+        let found =
+            if name == User::INTERNAL_NAME { Some(Arc::new(User::internal())) } else { users.find(name).cloned() };
         self.identity.is_authenticated = true;
         found.iter().for_each(|user| self.become_user(client, user, version, None));
         found.is_some()

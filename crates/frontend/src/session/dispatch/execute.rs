@@ -1,6 +1,6 @@
 //! Runs any command other than a write directly on the connection's task, and records it.
 
-use commands::{Handler, Spec};
+use commands::{Flags, Handler, Spec};
 use resp::Arguments;
 
 use crate::session::record::stats::passed_ns;
@@ -26,7 +26,12 @@ impl Session {
         // command.
         let has_no_reply_yet = matches!(spec.handler, Handler::Read(_) | Handler::Script(_))
             && reply.is_empty()
-            && !matches!(next, Next::Deferred(Deferred::Functions(_) | Deferred::Query(_) | Deferred::Read(_)));
+            && !matches!(
+                next,
+                Next::Deferred(
+                    Deferred::Functions(_) | Deferred::IndexChange(_) | Deferred::Query(_) | Deferred::Read(_)
+                )
+            );
         match &next {
             _ if has_no_reply_yet => (),
             Next::Deferred(Deferred::Wait(_)) => (),
@@ -52,6 +57,14 @@ impl Session {
         exchange: &mut Exchange,
     ) -> Next {
         match &spec.handler {
+            Handler::Read(_) if spec.flags.contains(Flags::INDEX_SETTING) && self.reconfigures_indexes(arguments) => {
+                reading.release();
+                if exchange.must_wait() {
+                    Next::Replies
+                } else {
+                    Next::Deferred(Deferred::IndexChange(arguments.raw().to_vec()))
+                }
+            }
             Handler::Read(_) => self.read(spec, arguments, reading, exchange),
             Handler::Write(_) => unreachable!("it is staged"),
             Handler::Script(command) => self.script_command(*command, spec, arguments, reading, exchange),
