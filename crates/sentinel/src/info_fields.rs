@@ -41,6 +41,8 @@ pub(crate) struct InfoFields {
     pub(crate) silent_voter_count: usize,
     /// How many voters other than the master the server does not reach.
     pub(crate) unreached_follower_count: usize,
+    /// The server cannot write, or its data differs.
+    pub(crate) would_hand_over: bool,
     /// `min-replicas-to-write`.
     pub(crate) min_replicas: usize,
 }
@@ -70,6 +72,7 @@ impl InfoFields {
                 "raft_voters" => fields.voter_count = value.parse().unwrap_or_default(),
                 "raft_unreached_followers" => fields.unreached_follower_count = value.parse().unwrap_or_default(),
                 "cairn_min_replicas_to_write" => fields.min_replicas = value.parse().unwrap_or_default(),
+                "cairn_would_hand_over" => fields.would_hand_over = value == "1",
                 // Count only the words that are addresses. The list also has the word `voter` before the address of
                 // each Sentinel's voter process.
                 "raft_silent_voters" => {

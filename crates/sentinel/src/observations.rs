@@ -362,7 +362,11 @@ impl ObservedMaster {
     fn votes(&self, now_ms: u64) -> Option<Votes> {
         let fields = &self.servers.get(&self.master).filter(|server| server.fields.is_cairn)?.fields;
         // A candidate gets only the votes that it reaches.
-        let candidates = || self.candidates(now_ms).map(|(_, server)| &server.fields).filter(|fields| fields.votes);
+        let candidates = || {
+            self.candidates(now_ms)
+                .map(|(_, server)| &server.fields)
+                .filter(|fields| fields.votes && !fields.would_hand_over)
+        };
         let unreached_count = candidates().map(|fields| fields.unreached_follower_count).min();
         let remaining =
             fields.voter_count.saturating_sub(1 + fields.silent_voter_count.max(unreached_count.unwrap_or(0)));

@@ -338,7 +338,7 @@ impl Session {
             ("getname", 2) if self.name.is_empty() => reply.null(),
             ("getname", 2) => reply.bulk(&self.name),
             ("id", 2) => reply.integer(i64::try_from(self.id).unwrap_or(i64::MAX)),
-            ("setinfo", 4) | ("no-evict" | "no-touch" | "reply", 3) => reply.ok(),
+            ("setinfo", 4) | ("capa", 3..) | ("no-evict" | "no-touch" | "reply", 3) => reply.ok(),
             // A Sentinel has no keys, so there is nothing to track.
             ("tracking", 3..) | ("caching", 3) => {
                 match (word.as_str(), text(arguments, 2).to_ascii_lowercase().as_str()) {

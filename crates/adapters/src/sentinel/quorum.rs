@@ -36,7 +36,9 @@ impl Master {
                 format!("Without the master, the shard has {remaining} of its {total} voters, which is no majority")
             }
             Some(Votes { has_candidate: false, .. }) => {
-                "No replica that votes and answers has a replica-priority above 0, or none answers here".to_owned()
+                "No replica that votes can be promoted: each is silent, has replica-priority 0, cannot write, or differs \
+                 from the master"
+                    .to_owned()
             }
             Some(_) => return None,
         })

@@ -24,3 +24,12 @@ impl Default for Profile {
         Self { priority: DEFAULT_PRIORITY, is_announced: true, host: String::new(), port: 0, serving_term: 0 }
     }
 }
+
+/// Whether a node would take writes after a failover. Only nodes with a `sentinel-port` ask for it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Candidacy {
+    /// `min-replicas-to-write`.
+    pub(crate) min_replicas: u64,
+    /// The shards whose replicas on the node would lead only to hand over.
+    pub(crate) unfit_groups: Vec<raft::GroupId>,
+}

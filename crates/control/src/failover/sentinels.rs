@@ -10,6 +10,7 @@ use raft::{GroupId, NodeId, ReplicaId};
 use topology::{Mark, ShardId, Standing};
 
 use crate::control_plane::ControlPlane;
+use crate::failover::profile::Candidacy;
 use crate::failover::promotion::request_promotion;
 use crate::not_done::NotDone;
 use crate::peer::addresses::PeerTransport;
@@ -37,20 +38,20 @@ pub struct Votes {
     pub lacks_replicas: bool,
 }
 
-/// Asks the other nodes for their Sentinel ports and their `min-replicas-to-write` every [`ASK_EVERY`], for as long as
-/// the node lives.
+/// Asks the other nodes for their Sentinel ports and their [`Candidacy`] every [`ASK_EVERY`], for as long as the node
+/// lives.
 pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
     loop {
         let asked = node.other_nodes();
-        let (answers, minimums) = tokio::join!(
+        let (answers, candidacies) = tokio::join!(
             ask_each(&transport, &asked, &Request::Listeners, ANSWER_WITHIN),
-            ask_each(&transport, &asked, &Request::MinReplicas, ANSWER_WITHIN)
+            ask_each(&transport, &asked, &Request::Candidacy, ANSWER_WITHIN)
         );
-        let minimum = |(other, answer): (&raft::PeerAddress, _)| match answer {
-            Some(Answer::Index(count)) => Some((other.node, count)),
+        let candidacy = |(other, answer): (&raft::PeerAddress, _)| match answer {
+            Some(Answer::Candidacy(candidacy)) => Some((other.node, candidacy)),
             _ => None,
         };
-        *node.failover.min_replicas.lock() = asked.iter().zip(minimums).filter_map(minimum).collect();
+        *node.failover.candidacies.lock() = asked.iter().zip(candidacies).filter_map(candidacy).collect();
         {
             let mut known = node.failover.sentinels.lock();
             known.retain(|node, _| asked.iter().any(|other| other.node == *node));
@@ -101,9 +102,11 @@ pub fn count_votes(control: &ControlPlane, group: GroupId, leader: Option<NodeId
         }
     };
     let remaining = || voters.iter().filter(|(node, answers, _)| *answers && Some(*node) != leader);
-    let candidates = remaining().filter(|(node, _, serves)| *serves && control.priority(*node) > 0);
+    let is_fit = |node| control.priority(node) > 0 && !candidacy(control, node).unfit_groups.contains(&group);
+    let candidates = remaining().filter(|(node, _, serves)| *serves && is_fit(*node));
     let server_count = remaining().filter(|(_, _, serves)| *serves).count() + answering_learner_count(control);
-    let lacks_replicas = candidates.clone().any(|(node, ..)| min_replicas(control, *node) >= server_count as u64);
+    let lacks_replicas =
+        candidates.clone().any(|(node, ..)| candidacy(control, *node).min_replicas >= server_count as u64);
     let unreached_counts = candidates.map(|(node, ..)| unreached_by(control, group, *node));
     Votes { lacks_replicas, ..Votes::count(voters.len(), remaining().count(), unreached_counts) }
 }
@@ -117,10 +120,21 @@ fn answering_learner_count(control: &ControlPlane) -> usize {
     learners.values().filter(|learner| !learner.is_vote_only && node_answers(control, learner)).count()
 }
 
-/// A node's `min-replicas-to-write`. A node that has not reported it is taken to have this node's.
-pub(crate) fn min_replicas(control: &ControlPlane, node: NodeId) -> u64 {
-    let reported = control.failover.min_replicas.lock().get(&node).copied();
-    reported.unwrap_or_else(|| control.config.current().replication.min_replicas().unwrap_or(0) as u64)
+/// A node that has not reported is taken to be fit.
+fn candidacy(control: &ControlPlane, node: NodeId) -> Candidacy {
+    match node == control.id() {
+        true => own_candidacy(control),
+        false => control.failover.candidacies.lock().get(&node).cloned().unwrap_or_default(),
+    }
+}
+
+/// This node's answer to [`Request::Candidacy`].
+pub(crate) fn own_candidacy(control: &ControlPlane) -> Candidacy {
+    let unfit = control.replicas().into_iter().filter(|replica| replica.would_hand_over());
+    Candidacy {
+        min_replicas: control.config.current().replication.min_replicas().unwrap_or(0) as u64,
+        unfit_groups: unfit.filter_map(|replica| Some(replica.group()?.id())).collect(),
+    }
 }
 
 /// On a shard's leader: how many of the other followers a voter does not reach. 0 elsewhere.

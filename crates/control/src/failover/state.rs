@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use parking_lot::Mutex;
 use raft::{Clock, GroupId, NodeId};
 
-use crate::failover::profile::{DEFAULT_PRIORITY, Profile};
+use crate::failover::profile::{Candidacy, DEFAULT_PRIORITY, Profile};
 use crate::peer::announced::Sentinels;
 
 /// A member that has been silent for longer than this cannot become the next leader. The heartbeat interval is shorter.
@@ -23,8 +23,7 @@ pub(crate) struct FailoverState {
     pub(super) promotions: Promotions,
     /// The Sentinel addresses of other nodes.
     pub(super) sentinels: Mutex<Sentinels>,
-    /// The `min-replicas-to-write` of other nodes, if this node has a `sentinel-port`.
-    pub(super) min_replicas: Mutex<BTreeMap<NodeId, u64>>,
+    pub(super) candidacies: Mutex<BTreeMap<NodeId, Candidacy>>,
     /// The `tls-port` of each other server that has answered; `None` for one that announces none.
     pub(super) tls_ports: Mutex<BTreeMap<NodeId, Option<u16>>>,
 }

@@ -30,15 +30,15 @@ pub mod request {
         /// I have just started. Which changes of the ACL users and the shared settings may I have missed?
         #[prost(message, tag = "6")]
         MissedChanges(super::MissedChangesRequest),
-        /// How many good replicas would you need in order to take writes as a master?
+        /// Would you take writes after a failover?
         #[prost(message, tag = "7")]
-        MinReplicas(super::Empty),
+        Candidacy(super::Empty),
     }
 }
 /// The answer to a Request, unless it is a refusal or a number: those have the encoding of version 0.3.0.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Answer {
-    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub kind: ::core::option::Option<answer::Kind>,
 }
 /// Nested message and enum types in `Answer`.
@@ -64,6 +64,8 @@ pub mod answer {
         KeyDigests(super::KeyDigests),
         #[prost(message, tag = "8")]
         MissedChanges(super::MissedChanges),
+        #[prost(message, tag = "9")]
+        Candidacy(super::Candidacy),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -161,6 +163,15 @@ pub struct Health {
     /// How many of the other followers that vote it does not reach.
     #[prost(uint32, tag = "4")]
     pub unreached_count: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Candidacy {
+    /// The value of min-replicas-to-write.
+    #[prost(uint64, tag = "1")]
+    pub min_replicas: u64,
+    /// The shards whose replicas here would lead only to hand over.
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    pub unfit_groups: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
 }
 /// The node leads another group at this client address.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -7,7 +7,7 @@ mod proto;
 use bytes::Bytes;
 use raft::{GroupId, LogId, Member, NodeId, ReplicaId};
 
-use crate::failover::profile::Profile;
+use crate::failover::profile::{Candidacy, Profile};
 use crate::peer::announced::Announced;
 use crate::recovery::state::Recoveries;
 use crate::upgrade::formats::NodeFormats;
@@ -123,8 +123,8 @@ pub(crate) enum Request {
     Health(GroupId),
     /// How many more bytes of data can you hold? Nodes up to version 0.3.0 refuse the request.
     FreeMemory,
-    /// What is your `min-replicas-to-write`? Nodes up to version 0.3.0 refuse the request.
-    MinReplicas,
+    /// Would you take writes after a failover? Nodes up to version 0.3.0 refuse the request.
+    Candidacy,
     /// I am in this group at this client address, and one of its members was at your address. Do you lead another
     /// group? Nodes up to version 0.3.0 refuse the request.
     SecondMaster { group: GroupId, sender: String, leads: bool },
@@ -181,6 +181,8 @@ pub(crate) enum Answer {
     Process { node: NodeId, run: u64 },
     /// The highest log id that the replica has acknowledged; `None` if it is unknown.
     Acknowledged(Option<LogId>),
+    /// For [`Request::Candidacy`].
+    Candidacy(Candidacy),
     /// For [`Request::Profile`].
     Profile(Profile),
     /// For [`Request::Admin`].

@@ -203,7 +203,7 @@ impl Peers {
                 missed_changes::answer(&self.node, group, users_version)
             }
             Some(Request::FreeMemory) => health::free_memory(&self.node),
-            Some(Request::MinReplicas) => Answer::Index(sentinels::min_replicas(&self.node, self.node.id())),
+            Some(Request::Candidacy) => Answer::Candidacy(sentinels::own_candidacy(&self.node)),
             Some(Request::SecondMaster { group, sender, leads }) => {
                 second_master::answer(&self.node, group, sender, leads)
             }

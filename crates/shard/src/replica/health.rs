@@ -40,7 +40,12 @@ impl Replica {
 
     /// Whether the replica could serve all commands as a leader.
     pub fn is_fit_to_lead(&self) -> bool {
-        self.can_serve() && !self.is_building_indexes() && !self.shard.checks.is_fenced()
+        !self.would_hand_over() && !self.is_building_indexes()
+    }
+
+    /// Whether the replica would lead only to hand over, because it cannot write or its data differs.
+    pub fn would_hand_over(&self) -> bool {
+        !self.can_serve() || self.shard.checks.is_fenced()
     }
 
     /// On the leader: records the reports of the voters that have answered.

@@ -79,7 +79,7 @@ impl Request {
             Self::Profile => out.u8(71),
             Self::Health(_)
             | Self::FreeMemory
-            | Self::MinReplicas
+            | Self::Candidacy
             | Self::SecondMaster { .. }
             | Self::Membership { .. }
             | Self::MissedChanges { .. }
@@ -175,9 +175,11 @@ impl Answer {
             Self::Configured(outcome) => out.with_bytes(41, outcome),
             Self::Profile(profile) => out.profile(profile),
             Self::Recoveries(known) => out.recoveries(known),
-            Self::Health { .. } | Self::Check(_) | Self::SecondMaster { .. } | Self::MissedChanges { .. } => {
-                out.with_bytes(PROTO, &self.to_proto())
-            }
+            Self::Health { .. }
+            | Self::Candidacy(_)
+            | Self::Check(_)
+            | Self::SecondMaster { .. }
+            | Self::MissedChanges { .. } => out.with_bytes(PROTO, &self.to_proto()),
             Self::NotNow => out.with_text(2, ""),
             Self::Refused(why) => out.with_text(3, why),
             Self::LacksCapacity(why) => out.with_text(13, why),
@@ -185,14 +187,7 @@ impl Answer {
                 out.u8(4);
                 out.u64(*index);
             }
-            Self::Offsets(offsets) => {
-                out.u8(6);
-                out.u16(u16::try_from(offsets.len()).expect("a group has few members"));
-                for (node, index) in offsets {
-                    out.bytes(&node.0);
-                    out.u64(*index);
-                }
-            }
+            Self::Offsets(offsets) => out.offsets(offsets),
             Self::Cluster { node, cluster, nodes, joining } => {
                 out.u8(5);
                 out.bytes(&node.0);
@@ -353,6 +348,15 @@ impl Writer {
     fn with_member(&mut self, kind: u8, member: &Member) {
         self.u8(kind);
         self.member(member);
+    }
+
+    fn offsets(&mut self, offsets: &[(NodeId, u64)]) {
+        self.u8(6);
+        self.u16(u16::try_from(offsets.len()).expect("a group has few members"));
+        for (node, index) in offsets {
+            self.bytes(&node.0);
+            self.u64(*index);
+        }
     }
 
     fn profile(&mut self, profile: &Profile) {

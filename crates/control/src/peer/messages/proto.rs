@@ -7,27 +7,35 @@ use raft::GroupId;
 use shard::{CheckProgress, CheckQuery, CheckReply, KeyDigest, VoterReport};
 
 use super::{Answer, Request};
+use crate::failover::profile::Candidacy;
 use crate::generated::check_request::Query;
 use crate::generated::{self as proto, Empty, Numbers};
 
 const RELEASED: &str = "compat.rs encodes the messages of released versions";
 
+fn bytes_of(group: GroupId) -> Vec<u8> {
+    group.0.to_be_bytes().to_vec()
+}
+
+fn id_of(group: Vec<u8>) -> Option<GroupId> {
+    Some(GroupId(u128::from_be_bytes(group.try_into().ok()?)))
+}
+
 impl Request {
     pub(super) fn to_proto(&self) -> Vec<u8> {
         use proto::request::Kind;
-        let bytes = |group: GroupId| group.0.to_be_bytes().to_vec();
         let kind = match self.clone() {
-            Self::Health(group) => Kind::Health(bytes(group)),
+            Self::Health(group) => Kind::Health(bytes_of(group)),
             Self::FreeMemory => Kind::FreeMemory(Empty {}),
-            Self::MinReplicas => Kind::MinReplicas(Empty {}),
+            Self::Candidacy => Kind::Candidacy(Empty {}),
             Self::SecondMaster { group, sender, leads } => {
-                Kind::SecondMaster(proto::SecondMasterRequest { group: bytes(group), sender, leads })
+                Kind::SecondMaster(proto::SecondMasterRequest { group: bytes_of(group), sender, leads })
             }
             Self::Membership { group, index } => {
-                Kind::Membership(proto::MembershipRequest { group: bytes(group), index })
+                Kind::Membership(proto::MembershipRequest { group: bytes_of(group), index })
             }
             Self::MissedChanges { group, users_version } => {
-                Kind::MissedChanges(proto::MissedChangesRequest { group: bytes(group), users_version })
+                Kind::MissedChanges(proto::MissedChangesRequest { group: bytes_of(group), users_version })
             }
             Self::Check { group, id, version, query } => {
                 let query = Some(match query {
@@ -37,7 +45,7 @@ impl Request {
                         Query::Keys(Numbers { all: buckets.into_iter().map(u64::from).collect() })
                     }
                 });
-                Kind::Check(proto::CheckRequest { group: bytes(group), id, version: version.into(), query })
+                Kind::Check(proto::CheckRequest { group: bytes_of(group), id, version: version.into(), query })
             }
             _ => unreachable!("{RELEASED}"),
         };
@@ -46,11 +54,10 @@ impl Request {
 
     pub(super) fn from_proto(bytes: Bytes) -> Option<Self> {
         use proto::request::Kind;
-        let id_of = |group: Vec<u8>| Some(GroupId(u128::from_be_bytes(group.try_into().ok()?)));
         Some(match proto::Request::decode(bytes).ok()?.kind? {
             Kind::Health(group) => Self::Health(id_of(group)?),
             Kind::FreeMemory(_) => Self::FreeMemory,
-            Kind::MinReplicas(_) => Self::MinReplicas,
+            Kind::Candidacy(_) => Self::Candidacy,
             Kind::SecondMaster(proto::SecondMasterRequest { group, sender, leads }) => {
                 Self::SecondMaster { group: id_of(group)?, sender, leads }
             }
@@ -93,6 +100,10 @@ impl Answer {
                     settings: settings.into_iter().map(setting).collect(),
                 })
             }
+            Self::Candidacy(Candidacy { min_replicas, unfit_groups }) => Kind::Candidacy(proto::Candidacy {
+                min_replicas,
+                unfit_groups: unfit_groups.into_iter().map(bytes_of).collect(),
+            }),
             Self::SecondMaster { address, serves } => Kind::SecondMaster(proto::SecondMaster { address, serves }),
             Self::Check(CheckReply::Running(CheckProgress { done_keys, total_keys, steps })) => {
                 Kind::CheckRunning(proto::CheckProgress { done_keys, total_keys, steps })
@@ -118,6 +129,10 @@ impl Answer {
             Kind::Health(proto::Health { capacity_bytes, data_bytes, is_fit, unreached_count }) => {
                 let report = VoterReport { is_fit, unreached_count: unreached_count.try_into().ok()? };
                 Self::Health { capacity_bytes, data_bytes, report }
+            }
+            Kind::Candidacy(proto::Candidacy { min_replicas, unfit_groups }) => {
+                let unfit_groups = unfit_groups.into_iter().map(id_of).collect::<Option<_>>()?;
+                Self::Candidacy(Candidacy { min_replicas, unfit_groups })
             }
             Kind::SecondMaster(proto::SecondMaster { address, serves }) => Self::SecondMaster { address, serves },
             Kind::MissedChanges(proto::MissedChanges { users, settings }) => {

@@ -57,7 +57,7 @@ fn requests_come_back_as_they_were_and_cuts_are_noticed() {
         Request::ModulesVersion,
         Request::Health(GroupId(4)),
         Request::FreeMemory,
-        Request::MinReplicas,
+        Request::Candidacy,
         Request::MissedChanges { group: GroupId(3), users_version: 4 },
         Request::SecondMaster { group: GroupId(4), sender: "10.0.0.1:6379".to_owned(), leads: true },
         Request::Check { group: GroupId(4), id: 5, version: 1, query: shard::CheckQuery::Keys(vec![6, 7]) },
@@ -94,6 +94,7 @@ fn answers_come_back_as_they_were_and_cuts_are_noticed() {
         Answer::Profile(Profile { priority: 7, is_announced: false, host: "a".into(), port: 8, serving_term: 9 }),
         Answer::Refused("no".into()),
         Answer::Index(7),
+        Answer::Candidacy(Candidacy { min_replicas: 1, unfit_groups: vec![GroupId(3)] }),
         Answer::MissedChanges {
             users: Some((4, b"user ann on\n".to_vec())),
             settings: vec![config::SharedValue { name: "timeout".into(), value: "5".into(), version: 6 }],

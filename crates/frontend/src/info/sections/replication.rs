@@ -70,6 +70,7 @@ pub(super) fn raft(node: &Service, lines: &mut Lines) {
         lines.add("cairn_joining", joining.unwrap_or_default());
     }
     lines.add("cairn_min_replicas_to_write", node.config.current().replication.min_replicas().unwrap_or(0));
+    lines.add("cairn_would_hand_over", u8::from(home.would_hand_over()));
     lines.add("cairn_formats", node.control.formats());
     // List the nodes that have not yet confirmed this node's latest change of the ACL users.
     lines.add("cairn_acl_behind", control::nodes_with_outdated_users(&node.control).join(" "));
