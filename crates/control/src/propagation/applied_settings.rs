@@ -89,6 +89,15 @@ impl AppliedSettings {
         shown.iter().for_each(|settings| config.adopt_shard(settings));
     }
 
+    /// Records that a replica has the defaults, unless it has got other settings.
+    pub(crate) fn confirm_defaults(&self, replica: &Replica, config: &Config) {
+        let tracked = self.of(replica);
+        let mut settings = tracked.lock();
+        if settings.applied.is_none() {
+            settings.record(&ShardSettings::default(), 0, config);
+        }
+    }
+
     /// The settings that an entry or a snapshot has given a replica, if any.
     pub(crate) fn stored(&self, replica: &Replica) -> Option<Vec<Pair>> {
         self.of(replica).lock().applied.as_ref().map(ShardSettings::to_pairs)

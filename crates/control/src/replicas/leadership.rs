@@ -29,8 +29,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(10);
 /// does so at each start, and other nodes only for a new shard. `appendfsync` is proposed only if the file sets it, so
 /// omitting that line changes nothing. Values that were set on the proxy port replace those of the file.
 fn propose_configured_settings(node: &ControlPlane, replica: &Replica) {
-    let has_peers = node.is_peered() && !(sole_voter::is_alone(node) && node.other_nodes().is_empty());
-    let is_single = node.process.member_index.is_none() && !has_peers && node.cluster().is_none();
+    let is_single = is_single_server(node);
     let is_empty = replica.shard.applied.revision() == 0;
     let stored = node.propagation.applied_settings.stored(replica);
     let defaults = ShardSettings::default().to_pairs();
@@ -48,6 +47,11 @@ fn propose_configured_settings(node: &ControlPlane, replica: &Replica) {
     propose_readable(node, replica, configured_shard_settings(node).into_iter().filter(differs).collect());
 }
 
+fn is_single_server(node: &ControlPlane) -> bool {
+    let has_peers = node.is_peered() && !(sole_voter::is_alone(node) && node.other_nodes().is_empty());
+    node.process.member_index.is_none() && !has_peers && node.cluster().is_none()
+}
+
 /// Publishes the new `status` of a replica's group to client connections. `is_shown` says whether clients may be
 /// told about the group's leader.
 pub(crate) fn observe_status(node: &ControlPlane, replica: &Replica, status: &Status, is_shown: bool) {
@@ -62,6 +66,10 @@ pub(crate) fn observe_status(node: &ControlPlane, replica: &Replica, status: &St
         // Do this BEFORE the first batch is sealed: in an older format, the leader would log it without evaluation.
         negotiation::agree(node, replica);
         propose_configured_settings(node, replica);
+    }
+    // Nobody proposes this node's configuration to a replicated shard that has data, so stop showing it.
+    if node.cluster().is_none() && replica.shard.applied.revision() > 0 && !is_single_server(node) {
+        node.propagation.applied_settings.confirm_defaults(replica, &node.config);
     }
     // Outside of a cluster, start to serve clients once a leader is known. A cluster node starts earlier, as soon
     // as it knows where to redirect them.
