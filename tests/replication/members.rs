@@ -50,6 +50,8 @@ fn a_lost_server_is_replaced_at_another_address() {
     admin.says(&replace, 1, "still runs");
     trio.nodes[lost].kill();
     admin.says(&format!("remove {}", address(trio.nodes[lost].port)), 1, "the only voter");
+    let by_member = format!("replace {} {}", address(trio.nodes[lost].port), address(trio.nodes[leader].port));
+    admin.says(&by_member, 1, "is a member already");
     assert_eq!(successor.client().run("SET own 1"), Value::ok());
     admin.says(&replace, 1, "it has keys");
     assert_eq!(successor.client().run("FLUSHALL"), Value::ok());
@@ -72,6 +74,14 @@ fn a_lost_server_is_replaced_at_another_address() {
     assert_eq!(trio.nodes[next].client().run("GET key").text(), "2");
     trio.nodes[leader].restart();
     admin.await_well();
+}
+
+#[test]
+fn a_new_member_shows_the_settings_of_the_shard_instead_of_its_own() {
+    let (_trio, admin) = trio();
+    let newcomer = Server::start(&["--maxmemory", "10mb"]);
+    admin.does(&format!("join {}", address(newcomer.port)));
+    wait_for("the shard's value", || (newcomer.info("maxmemory") == "0").then_some(()));
 }
 
 #[test]

@@ -39,6 +39,14 @@ pub(super) async fn remove(node: &Service, request: NodeRequest) -> CallResult {
 pub(super) async fn replace(node: &Service, request: ReplaceRequest) -> CallResult {
     let cluster = cluster_status(node).await?;
     let leaving = stopped_node(&cluster, &request.node)?;
+    // The new server is a member already if the call is repeated.
+    let answering = || cluster.nodes.iter().filter(|other| other.answers);
+    if answering().any(|other| other.address == request.by) && answering().count() < 3 {
+        return Err(ErrorLine::err(format!(
+            "{} is a member already, so fewer than three would remain: name a new server, or use `remove --force`",
+            request.by
+        )));
+    }
     let added = add(node, &cluster, &request.by, request.dry_run).await?;
     let removed = forget(node, leaving, request.dry_run).await?;
     Ok(Outcome { steps: vec![added, removed], ..Outcome::default() })
