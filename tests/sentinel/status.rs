@@ -1,12 +1,14 @@
 //! `cairn-admin status` reports the Sentinels that would fail their clients.
 
+use std::time::{Duration, Instant};
+
 use super::NAME;
 use super::promotion::{USERS, ask, await_reply, start};
 use crate::harness::nodes::FREE_PORT;
 use crate::harness::room::Room;
 use crate::harness::server::{FILE, free_port};
 use crate::harness::trio::Trio;
-use crate::harness::{Server, Value, wait_for};
+use crate::harness::{Client, Server, Value, wait_for};
 use crate::operations::admin_cli::Admin;
 
 #[test]
@@ -155,8 +157,57 @@ fn ckquorum_says_if_the_next_master_would_refuse_writes() {
     for (required, ending) in [(1, "min-replicas-to-write"), (0, "can be reached")] {
         assert_eq!(second.client().run(&format!("CONFIG SET min-replicas-to-write {required}")), Value::ok());
         for port in [sentinel.port, own_port] {
-            let says = || crate::harness::Client::connect(port).run(&check).text();
+            let says = || Client::connect(port).run(&check).text();
             wait_for(ending, || Some(says()).filter(|reply| reply.starts_with("OK ") && reply.ends_with(ending)));
         }
     }
+}
+
+#[test]
+fn a_sentinel_port_counts_no_fenced_replica_as_a_successor() {
+    let trio = Trio::start(&["--sentinel-port", FREE_PORT, "--admin-port", FREE_PORT, "--enable-debug-command", "yes"]);
+    let admin = Admin::of(&trio.nodes);
+    admin.await_well();
+    let followers = trio.others(trio.leader());
+    let [fenced, unpromotable] = [0, 1].map(|at| &trio.nodes[followers[at]]);
+    let await_quorum = |start: &str| {
+        for node in &trio.nodes {
+            let says = || sentinel_port_of(node).run("SENTINEL CKQUORUM mymaster").text();
+            wait_for(start, || says().starts_with(start).then_some(()));
+        }
+    };
+    assert_eq!(unpromotable.client().run("CONFIG SET replica-priority 0"), Value::ok());
+    await_quorum("OK");
+    assert_eq!(fenced.client().run("DEBUG SET-LOCAL key other"), Value::ok());
+    admin.says("check", 5, "differs");
+    await_quorum("NOQUORUM");
+}
+
+#[test]
+fn the_master_that_a_sentinel_port_names_during_a_planned_failover_does_not_lack_replicas() {
+    let trio = Trio::start(&["--sentinel-port", FREE_PORT]);
+    wait_for("three voters", || trio.all_vote().then_some(()));
+    let mut sentinels: Vec<Client> = trio.nodes.iter().map(sentinel_port_of).collect();
+    let mut servers: Vec<Client> = trio.nodes.iter().map(Server::client).collect();
+    for _ in 0..6 {
+        let old = trio.leader();
+        sentinel_port_of(&trio.nodes[old]).send(b"SENTINEL FAILOVER mymaster\r\n").expect("it reads");
+        let deadline = Instant::now() + Duration::from_secs(30);
+        for asked in (0..3).cycle() {
+            assert!(Instant::now() < deadline, "no failover");
+            let address = sentinels[asked].run("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
+            let is_named = |at: &usize| *at != old && trio.nodes[*at].port.to_string() == address.elements()[1].text();
+            let Some(new) = (0..3).find(is_named) else { continue };
+            let reply = servers[new].run("SET key value");
+            assert!(!reply.is_error("NOREPLICAS"), "{reply:?}");
+            if reply == Value::ok() {
+                break;
+            }
+        }
+        servers[old] = trio.nodes[old].client();
+    }
+}
+
+fn sentinel_port_of(node: &Server) -> Client {
+    Client::connect(node.client().run("CONFIG GET sentinel-port").elements()[1].text().parse().expect("a port"))
 }

@@ -391,6 +391,10 @@ impl Replica {
                 self.shard.batches.raise_clock(self.shard.applied.clock_ms());
             }
         }
+        let has_won = status.leads() && !self.status.borrow().leads();
+        if has_won || self.shard.role.serving_state() != ServingState::Leaderless {
+            self.shard.role.leaderless_since_ms.store(wall_ms, Ordering::Relaxed);
+        }
         let begins = leads && !self.leads();
         self.shard.batches.set_alone(status.voters.len() == 1);
         self.shard.set_serving_state(serving_state);

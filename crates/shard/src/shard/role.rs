@@ -1,7 +1,7 @@
 //! Whether a replica serves clients, and where it redirects those of a cluster if it does not.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 
 use resp::Reply;
 use slot::Slot;
@@ -35,6 +35,8 @@ pub struct Role {
     /// In a cluster: builds the redirects for clients when another replica leads.
     pub(super) redirect: OnceLock<Redirect>,
     serving_state: AtomicU8,
+    /// When the replica last knew a leader or won an election, in ms since 1970.
+    pub(crate) leaderless_since_ms: AtomicU64,
     /// This replica led and has not caught up with the new leader yet.
     may_be_behind: AtomicBool,
     /// Set once, at shutdown. No new command is accepted afterwards, but commands in flight still get their replies.
@@ -47,6 +49,7 @@ impl Role {
             in_cluster,
             redirect: OnceLock::new(),
             serving_state: AtomicU8::new(ServingState::Leaderless as u8),
+            leaderless_since_ms: AtomicU64::new(0),
             may_be_behind: AtomicBool::new(false),
             closing: AtomicBool::new(false),
         }
@@ -79,6 +82,13 @@ impl Role {
             2 => ServingState::Leading,
             _ => ServingState::Awaiting,
         }
+    }
+
+    /// Whether an election has begun so recently that its outcome is worth waiting for.
+    pub fn is_electing(&self, wall_ms: impl FnOnce() -> u64) -> bool {
+        const ELECTION_MS: u64 = 1000;
+        self.serving_state() == ServingState::Leaderless
+            && wall_ms().abs_diff(self.leaderless_since_ms.load(Ordering::Relaxed)) < ELECTION_MS
     }
 
     /// Whether commands wait until the next leader is known, instead of being refused. A cluster's clients are then

@@ -1,6 +1,7 @@
 //! Decides whether a command may run now, has to wait, or is rejected; and replies to a rejected command.
 
 use commands::{CommandError, Flags, Handler, SessionCommand, Spec};
+use raft::Clock;
 use resp::Arguments;
 use shard::exec_abort;
 
@@ -10,7 +11,7 @@ use crate::client::registry::Client;
 use crate::service::Service;
 use crate::session::auth::login::Login;
 use crate::session::auth::permissions::may_join_shard;
-use crate::session::command_kind::is_on_data;
+use crate::session::command_kind::{is_exec, is_on_data};
 use crate::session::proxy::backend::NOT_HERE;
 use crate::session::pubsub::{may_unsubscribe, subscriber_refusal};
 use crate::session::rejection::{Rejection, Stop};
@@ -70,7 +71,19 @@ impl Session {
         if self.proxy.is_proxy_client() {
             return Ok(self.check_coverage(spec)?);
         }
+        if self.awaits_election(spec) {
+            return Err(Stop::Wait(Next::Start));
+        }
         self.routing.redirection(&self.node, &self.replica, spec).map_or(Ok(()), |redirect| Err(redirect.into()))
+    }
+
+    /// Without a cluster: whether a write waits for an election. Sentinels name the winner a moment before it is ready.
+    #[inline]
+    fn awaits_election(&self, spec: &Spec) -> bool {
+        self.replica.shard.role.is_electing(|| self.node.clock.wall_ms())
+            && (spec.changes_data() || spec.may_write_by_script() || is_exec(spec))
+            && self.node.control.cluster().is_none()
+            && !self.client.is_backend()
     }
 
     /// On the proxy port: rejects a read of all keys while only some slots have a master. The other keys may be on
