@@ -247,3 +247,21 @@ fn a_counted_subscriber_gets_the_message_although_it_unsubscribes() {
         }
     }
 }
+
+#[test]
+fn a_transaction_publishes_in_the_order_of_its_commands_and_scripts() {
+    let (nodes, sidecar) = cluster_with_sidecar(&[]);
+    let script = r#"EVAL "redis.call('INCR', KEYS[1]) return redis.call('PUBLISH', 'news', 2)" 1"#;
+    let key = KEYS.into_iter().find(|key| nodes.master_of(0, key) == 0).expect("each shard has one");
+    for port in [nodes.list[0].port, nodes.proxy_port(1), sidecar.port] {
+        let (mut subscriber, mut client) = (subscriber(port, "SUBSCRIBE news"), Client::connect(port));
+        let queued =
+            ["PUBLISH news 1", &format!("{script} {key}"), "PUBLISH news 3"].map(|line| format!("{line} => QUEUED"));
+        check(&mut client, &["MULTI => OK"]);
+        check(&mut client, &queued);
+        check(&mut client, &["EXEC => [1 1 1]"]);
+        (1..=3).for_each(|number| assert_eq!(receive(&mut subscriber), format!("[message news {number}]")));
+        check(&mut subscriber, &["UNSUBSCRIBE => [unsubscribe news 0]"]);
+        await_reply(nodes.proxy_port(1), "PUBSUB NUMSUB news", "[news 0]");
+    }
+}

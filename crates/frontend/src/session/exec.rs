@@ -27,9 +27,22 @@ use super::{ClusterWork, Deferred, Exchange, Next, ReadAccess, SCRIPTS_NOT_YET, 
 use crate::client::registry::Client;
 
 impl Session {
+    /// Prepares the queued commands for EXEC.
+    pub(crate) fn check_queued(&mut self) {
+        self.check_queued_permissions();
+        if self.multi.queued().is_some_and(|all| all.runs_scripts() && all.data_count() < all.len())
+            && !self.context.renames.differs_for_scripts()
+            && let Some(mut transaction) = self.multi.take()
+        {
+            let (user, database) = (self.login.user(), self.context.database());
+            transaction.order_messages(|spec, arguments| user.check(spec, arguments, database).is_ok());
+            self.multi.put_back(transaction);
+        }
+    }
+
     /// Checks again whether the user may run the queued commands: the rules may have changed. Limits the queued
     /// queries to the keys that the user may read.
-    pub(crate) fn check_queued(&mut self) {
+    fn check_queued_permissions(&mut self) {
         let needs_check = self.multi.queued().is_some_and(Transaction::needs_check);
         if self.login.user().is_unrestricted() || self.client.is_backend() || !needs_check {
             return;

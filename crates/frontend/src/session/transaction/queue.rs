@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use adapters::CROSS_SLOT;
-use commands::{Fieldsets, Flags, Handler, SessionCommand, Spec};
+use commands::{Fieldsets, Flags, Handler, PubSubCommand, SessionCommand, Spec};
 use resp::{ArgumentRanges, Arguments, Protocol, Reply};
 use shard::{COMMAND_BYTES_MAX, TOO_LARGE};
 use slot::Slot;
@@ -161,6 +161,32 @@ impl Transaction {
                 out.extend_from_slice(arguments.raw());
             }
         });
+    }
+
+    /// Turns each PUBLISH before a script into a script, if `may_run` allows. A script's messages leave with its entry,
+    /// and those of PUBLISH only afterwards.
+    pub(crate) fn order_messages(&mut self, may_run: impl Fn(&Spec, Arguments<'_>) -> bool) {
+        let is_script = |queued: &QueuedCommand| queued.spec.may_write_by_script();
+        let Some(last) = self.commands.iter().rposition(is_script) else { return };
+        let mut ranges = ArgumentRanges::default();
+        for queued in self.commands[..last].iter_mut().filter(|queued| !queued.is_refused) {
+            let Handler::Session(SessionCommand::PubSub(PubSubCommand::Publish { is_sharded })) = queued.spec.handler
+            else {
+                continue;
+            };
+            let head: [&[u8]; 3] = match is_sharded {
+                true => [b"EVAL", b"return redis.call('SPUBLISH', KEYS[1], ARGV[1])", b"1"],
+                false => [b"EVAL", b"return redis.call('PUBLISH', ARGV[1], ARGV[2])", b"0"],
+            };
+            let mut raw = Vec::new();
+            let sent = stored(&self.bytes[queued.start..queued.end], &mut ranges);
+            resp::write_command(&mut raw, head.into_iter().chain(sent.iter().skip(1)).collect::<Vec<_>>());
+            let spec = commands::lookup(b"EVAL").expect("it has a row");
+            if may_run(spec, stored(&raw, &mut ranges)) {
+                *queued = QueuedCommand { spec, start: self.bytes.len(), end: self.bytes.len() + raw.len(), ..*queued };
+                self.bytes.extend(raw);
+            }
+        }
     }
 
     /// Replaces each command by what `put` appends. Stops when the commands exceed what a log entry may hold.
