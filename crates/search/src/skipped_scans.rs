@@ -27,10 +27,13 @@ impl SkippedScans {
 
     /// A RESP array of names and revisions; `None` if no index skips keys.
     pub fn encode(&self) -> Option<Vec<u8>> {
+        if self.0.is_empty() {
+            return None;
+        }
         let words = self.0.iter().flat_map(|(name, revision)| [name.clone(), revision.to_string().into_bytes()]);
         let mut raw = Vec::new();
         write_command(&mut raw, words.collect::<Vec<_>>());
-        (!self.0.is_empty()).then_some(raw)
+        Some(raw)
     }
 
     /// Reads what [`Self::encode`] wrote.
