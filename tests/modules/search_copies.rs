@@ -135,3 +135,12 @@ fn a_replica_follows_the_definitions_in_the_change_feed() {
     wait_for("no indexes", || definitions(here).is_empty().then_some(()));
     assert_eq!(replica.info("master_link_status"), "up");
 }
+
+#[test]
+fn a_temporary_index_is_not_copied_to_a_server_whose_keys_it_would_delete() {
+    let (source, target) = (library(), Server::start(&[]));
+    fill(&mut source.client(), &["FT.CREATE brief TEMPORARY 600 SCHEMA title TEXT"]);
+    let import = format!("import redis://{} --into {}", address(source.port), address(target.port));
+    admin_says(&import, true, "not copied: the search index brief: it is TEMPORARY");
+    assert_eq!(target.client().run("FT._LIST").elements().iter().map(Value::text).collect::<Vec<_>>(), ["books"]);
+}

@@ -46,6 +46,9 @@ fn a_newer_key_stays_in_the_index_on_a_shard_that_has_seen_more_writes() {
     assert_eq!(total(&mut proxy, COUNT), 1);
     operator.does(&format!("move 3300 {}", address(nodes.list[busy].port)));
     assert_eq!(total(&mut proxy, COUNT), 1);
+    // The skipped keys of that slot have joined the index, and must not be deleted with it.
+    refuses(&mut proxy, "FT.DROPINDEX new DD", "SKIPINITIALSCAN");
+    refuses(&mut proxy, "FT.CREATE brief TEMPORARY 5 SKIPINITIALSCAN SCHEMA n NUMERIC", "not supported");
 }
 
 #[test]

@@ -171,6 +171,11 @@ impl Catalog {
         self.definitions.keys().map(Vec::as_slice)
     }
 
+    /// The names of the indexes with the option TEMPORARY.
+    pub fn temporary_names(&self) -> impl Iterator<Item = &[u8]> {
+        self.definitions().filter(|one| one.idle_seconds_max.is_some()).map(|one| &one.name[..])
+    }
+
     /// The commands that create this catalog, as RESP arrays.
     pub fn commands(&self) -> Vec<Vec<u8>> {
         self.commands_since(&Self::default())
@@ -255,6 +260,10 @@ impl Catalog {
     pub fn changed_by_client(&self, command: Arguments<'_>) -> Outcome<Self> {
         let mut next = self.changed(command)?;
         next.record_skipped_scan(command);
+        if next.temporary_names().any(|name| next.unscanned.contains(name)) {
+            // A skipped key joins the index when its slot migrates, and would then be deleted with it.
+            return Err(unsupported("TEMPORARY together with SKIPINITIALSCAN"));
+        }
         Ok(next)
     }
 

@@ -22,6 +22,8 @@ const DELETED_KEYS: usize = 1000;
 const NEEDS_UPGRADE: &str = "ERR this feature of search needs a newer version on some node, or hold-formats is set";
 const CHANGED: &str = "ERR another client has changed the index while its documents were deleted";
 const NOT_READABLE: &str = "NOPERM this user may not read all keys of the index, and so may not change it";
+const MAY_HAVE_SKIPPED: &str = "ERR DD is not supported here for an index with SKIPINITIALSCAN: it may have skipped \
+    keys whose slots have migrated. Drop it without DD";
 const NOT_CONFIGURABLE: &str = "NOPERM this user may not run CONFIG SET, and so may not change a setting of search";
 const NOT_DELETABLE: &str = "NOPERM this user may not delete all documents of the index";
 
@@ -123,6 +125,12 @@ impl Connection {
             self.session.replica.shard.refusal().map_or(Ok(()), |why| Err(error(why.error())))?;
         }
         let definition = self.definition_of(index).await?;
+        let mut options = field(&definition, b"index_options").into_iter().flat_map(elements);
+        if options.any(|option| option == b"SKIPINITIALSCAN")
+            && !matches!(self.session.shard_map(), Some(ShardMap::Single(_)))
+        {
+            return Err(error(MAY_HAVE_SKIPPED));
+        }
         // An alias may move to another index meanwhile.
         let index = definition.get(1).and_then(Value::as_bytes).unwrap_or(index);
         let count = LISTED_KEYS.to_string();

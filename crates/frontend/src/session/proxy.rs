@@ -226,7 +226,7 @@ impl Session {
     }
 
     /// The shards as the session knows them.
-    pub(super) fn shard_map(&self) -> Option<ShardMap> {
+    pub(crate) fn shard_map(&self) -> Option<ShardMap> {
         self.routing.snapshot().view().cloned().map(ShardMap::Cluster).or_else(|| self.node.control.shard_map())
     }
 

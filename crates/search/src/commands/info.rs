@@ -78,7 +78,10 @@ fn collect(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records:
         document_count = index.live.iter().filter(|id| searcher.sees(*id)).count();
     }
     let (mut part, memory, text) = (PartWriter::default(), index.memory(), &index.text);
-    part.text(&index.definition.command);
+    match index.skipped_revision {
+        Some(_) => part.text(index.definition.command_without_scan()),
+        None => part.text(&index.definition.command),
+    }
     part.number(progress(keyspace, entry));
     let counts = [document_count, index.id_count() as usize, text.ids.len(), text.posting_count, text.occurrence_count];
     let bytes = [memory.inverted, memory.vectors, memory.occurrences, memory.documents, memory.keys];
@@ -130,7 +133,9 @@ fn write(_: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply: &mut Re
             expires_in_ms = expires_in_ms.max(Some(part.count()?));
         }
     }
-    let mut pairs = schema::describe(&definition);
+    let mut ranges = resp::ArgumentRanges::default();
+    let skips_scan = resp::parse_stored(&command, &mut ranges).is_ok_and(Definition::skips_initial_scan);
+    let mut pairs = schema::describe(&definition, skips_scan);
     let shapes = definition.fields.iter().zip(&fields).filter(|(field, _)| matches!(field.kind, FieldKind::Shape(_)));
     pairs.extend(sizes(|figure| figures[figure as usize], shapes.map(|(_, state)| state.bytes).sum()));
     pairs.extend(activity(&definition, &fields, progress, uses));

@@ -4,7 +4,7 @@ use super::{Item, Pairs};
 use crate::analysis::Language;
 use crate::definition::{Definition, Field, FieldKind, Location};
 
-pub(super) fn describe(definition: &Definition) -> Pairs {
+pub(super) fn describe(definition: &Definition, skips_scan: bool) -> Pairs {
     let location = |location: &Option<Location>| location.as_ref().map(|location| Item::word(&location.text));
     let language = (definition.language != Language::default()).then(|| Item::word(definition.language.name()));
     let rules = [
@@ -18,9 +18,10 @@ pub(super) fn describe(definition: &Definition) -> Pairs {
         ("payload_field", location(&definition.payload_field)),
         ("indexes_all", Some(Item::word(definition.indexes_all.to_string()))),
     ];
+    let options = definition.options.iter().copied().chain(skips_scan.then_some("SKIPINITIALSCAN"));
     vec![
         ("index_name", Item::word(&definition.name)),
-        ("index_options", Item::List(definition.options.iter().map(Item::word).collect())),
+        ("index_options", Item::List(options.map(Item::word).collect())),
         ("index_definition", Item::Map(rules.into_iter().filter_map(|(name, item)| Some((name, item?))).collect())),
         ("attributes", Item::List(definition.fields.iter().map(attribute).collect())),
     ]
