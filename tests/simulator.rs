@@ -115,6 +115,13 @@ fn a_shard_with_checks_holds() {
     hold(Mode::Checks, 4);
 }
 
+/// With `replica-reads linearizable`, a replica answers as its leader would, or with an error.
+#[test]
+#[ignore = "slow"]
+fn reads_on_replicas_hold() {
+    hold(Mode::ReplicaReads, 9);
+}
+
 /// Keys keep their values and expiry times when their slots migrate, whichever leader dies.
 #[test]
 #[ignore = "slow"]

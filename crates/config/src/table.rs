@@ -382,6 +382,7 @@ pub const PARAMS: &[Param] = &[
     replication::MASTER_USER,
     replication::MIN_REPLICAS,
     replication::MAX_LAG,
+    replication::REPLICA_READS,
     replication::PRIORITY,
     replication::ANNOUNCE_IP,
     replication::ANNOUNCE_PORT,

@@ -89,7 +89,7 @@ pub use migration::requests::{
 pub use not_done::NotDone;
 pub use peer::network::{Backend, PendingAnswer};
 pub use peer::proxy::{inspect_node, send_admin_request, send_to_backend};
-pub use peer::queries::{ask_read_index, home_offsets, request_log_sync};
+pub use peer::queries::{ask_read_index, ask_read_point, home_offsets, request_log_sync};
 pub use peer::service::Peers;
 pub use probe::{ClusterProbe, KnownLeader, ReplicaProbe, cluster_probe, knows_acknowledged, probe_fences};
 pub use propagation::feed::{keep_feed_alive, trusts_feed};

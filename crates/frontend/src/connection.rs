@@ -193,15 +193,13 @@ impl Connection {
                     arrival = self.arrival();
                 }
                 Next::Replies => self.await_replies().await,
-                Next::Flush => {
+                Next::Flush | Next::PauseEnd => {
                     self.await_replies().await;
-                    stays_open = self.flush(stream).await.is_ok();
-                }
-                Next::PauseEnd => {
-                    self.await_replies().await;
-                    stays_open = self.flush(stream).await.is_ok() && Box::pin(self.wait_for_pause_end(stream)).await;
+                    stays_open = self.flush(stream).await.is_ok()
+                        && (matches!(next, Next::Flush) || Box::pin(self.wait_for_pause_end(stream)).await);
                 }
                 Next::ReadBarrier => Box::pin(self.confirm_reading()).await,
+                Next::LogClock => Box::pin(self.reach_read_point(true)).await,
                 Next::OpenSlot(slot) => {
                     self.await_replies().await;
                     Box::pin(self.session.routing.take_slot(&self.io.node, slot)).await;
@@ -261,7 +259,9 @@ impl Connection {
             self.replica = Rc::new(Arc::clone(&self.session.replica));
         }
         let (replica, wall_ms) = (Rc::clone(&self.replica), self.io.node.control.time_ms());
-        let mut reading = ReadAccess::new(&replica, wall_ms, self.session.context.next_seed(), self.exchange.barrier);
+        let (seed, forbids_stale) =
+            (self.session.context.next_seed(), self.settings.replication.has_linearizable_reads);
+        let mut reading = ReadAccess::new(&replica, wall_ms, seed, self.exchange.barrier, forbids_stale);
         let mut fetched_until = 0;
         self.exchange.needs_limit = true;
         let next = loop {

@@ -109,6 +109,7 @@ pub use replica::Replica;
 pub use replica::contact::is_in_touch;
 pub use replica::host::ReplicaHost;
 pub use replica::probe::Probe;
+pub use replica::read_points::ReadPoint;
 pub use route::Route;
 pub use scripting::{Halt, Libraries, Library, RestorePolicy, Suspension, report_version, version_number};
 pub use scripts::call_log::{CallLog, LoggedCall};

@@ -17,6 +17,7 @@ mod health;
 pub(crate) mod host;
 pub(crate) mod migrate_locks;
 pub(crate) mod probe;
+pub(crate) mod read_points;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -35,6 +36,7 @@ use crate::inbox::Inbox;
 use crate::replica::follower_reads::ReadTimeouts;
 use crate::replica::host::ReplicaHost;
 use crate::replica::migrate_locks::MigrateLocks;
+use crate::replica::read_points::ReadPoints;
 use crate::shard::{ServingState, Shard};
 use crate::state_machine::{OnSettings, StateMachine};
 use crate::stats::Stats;
@@ -82,6 +84,7 @@ pub struct Replica {
     /// Locked while [`Self::transfer_leadership_to_any`] runs.
     transferring: tokio::sync::Mutex<()>,
     pub(crate) read_timeouts: ReadTimeouts,
+    pub(crate) read_points: ReadPoints,
     /// The keys that MIGRATE is sending from here.
     pub migrating: MigrateLocks,
 }
@@ -112,6 +115,7 @@ impl Replica {
             snapshot_ms: AtomicU64::new(0),
             transferring: tokio::sync::Mutex::default(),
             read_timeouts: ReadTimeouts::default(),
+            read_points: ReadPoints::default(),
             migrating: MigrateLocks::default(),
         })
     }

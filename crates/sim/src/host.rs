@@ -91,6 +91,14 @@ impl NodeConfig {
         }
         self
     }
+
+    /// Sets `replica-reads linearizable`, if `is_on`.
+    pub(crate) fn with_fresh_replicas(mut self, is_on: bool) -> Self {
+        if is_on {
+            self.flags.extend(["--replica-reads", "linearizable"].map(String::from));
+        }
+        self
+    }
 }
 
 /// The IP address of a host.

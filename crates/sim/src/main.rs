@@ -6,7 +6,7 @@
 //! ```
 //!
 //! MODE is `--cluster`, `--moves`, `--relaxed`, `--waiting`, `--scripts`, `--memory`, `--checks`, `--proxy`,
-//! `--transactions`, `--recovery` or `--nodes N`.
+//! `--transactions`, `--replica-reads`, `--recovery` or `--nodes N`.
 
 #![expect(clippy::print_stdout, reason = "a command line talks on standard output")]
 
@@ -40,6 +40,9 @@ struct Options {
     /// Mode: comparisons of replicas
     #[arg(long, group = "mode")]
     checks: bool,
+    /// Mode: linearizable reads on replicas
+    #[arg(long, group = "mode")]
+    replica_reads: bool,
     /// Mode: clients of the proxy port
     #[arg(long, group = "mode")]
     proxy: bool,
@@ -73,6 +76,7 @@ impl Options {
             (self.scripts, Mode::Scripts),
             (self.memory, Mode::Memory),
             (self.checks, Mode::Checks),
+            (self.replica_reads, Mode::ReplicaReads),
             (self.proxy, Mode::Proxy),
             (self.transactions, Mode::Transactions),
             (self.recovery, Mode::Recovery),

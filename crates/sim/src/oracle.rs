@@ -50,6 +50,8 @@ pub(crate) enum Outcome {
 #[derive(Default)]
 pub(crate) struct Oracle {
     events: u64,
+    /// A read on a replica is checked like one on a leader.
+    pub(crate) has_fresh_replicas: bool,
     pub(crate) registers: Registers,
     pub(crate) lists: Lists,
     pub(crate) bank: Bank,

@@ -8,7 +8,7 @@ use crate::oracle::{NEVER, Outcome, Span};
 pub(crate) struct Response {
     pub(crate) replies: Vec<Value>,
     pub(crate) span: Span,
-    /// Whether a leader served the reads. `None` if the connection does not tell; then only a reply to INFO can.
+    /// Whether a leader served the reads, or a replica that is as fresh. `None` if the connection does not tell; then only a reply to INFO can.
     pub(crate) by_leader: Option<bool>,
     /// The host that answered.
     pub(crate) host: usize,

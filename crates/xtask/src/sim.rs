@@ -14,7 +14,7 @@ use crate::stage::{Outcome, Stages, expect_success};
 use crate::tree::Tree;
 
 /// The flags that choose a mode.
-const MODES: [(&str, &str); 10] = [
+const MODES: [(&str, &str); 11] = [
     ("cluster", "Six nodes that form a cluster"),
     ("moves", "A cluster that migrates slots all the time"),
     ("relaxed", "A shard that acknowledges before it syncs (appendfsync everysec)"),
@@ -22,6 +22,7 @@ const MODES: [(&str, &str); 10] = [
     ("scripts", "A shard whose clients send their commands in scripts"),
     ("memory", "A shard at its memory limit"),
     ("checks", "A shard whose replicas are compared every second"),
+    ("replica-reads", "Replicas that must never answer with stale data"),
     ("proxy", "Clients of proxy-port: three voters for even seeds, a cluster for odd seeds"),
     ("transactions", "A cluster whose proxy clients run transactions across shards"),
     ("recovery", "A cluster that loses a majority for good, and is recovered"),

@@ -81,7 +81,7 @@ pub(crate) const IGNORED: &[Param] = &[
     only(
         "replica-serve-stale-data",
         "yes",
-        "a replica answers reads that may be stale (to READONLY clients): leave it at yes",
+        "leave it at yes; with replica-reads linearizable, a replica never answers with stale data",
     )
     .alias("slave-serve-stale-data"),
     flag("replica-ignore-maxmemory", "yes", "has no effect: a replica has exactly the keys that its leader has")

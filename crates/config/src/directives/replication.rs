@@ -23,6 +23,8 @@ pub struct ReplicationSettings {
     pub min_replicas_to_write: u32,
     /// `min-replicas-max-lag`: a good replica has answered within this many whole seconds.
     pub max_lag_seconds: u64,
+    /// `replica-reads linearizable`.
+    pub has_linearizable_reads: bool,
 }
 
 impl ReplicationSettings {
@@ -95,6 +97,19 @@ pub(crate) const PROXY_PIPELINE_ORDER: Param = Param::new(
     },
     "queues",
     "Which commands of a pipeline on proxy-port wait for earlier ones on other shards: none, those that may wake another client, or all.",
+);
+
+pub(crate) const REPLICA_READS: Param = Param::new(
+    "replica-reads",
+    DirectiveScope::Node,
+    ParamKind::Choice {
+        words: &["stale", "linearizable"],
+        get: |s| s.replication.has_linearizable_reads.into(),
+        set: |s, v| s.replication.has_linearizable_reads = v == 1,
+    },
+    "stale",
+    "With linearizable, a replica answers a read with every write that was acknowledged before it, or with -MASTERDOWN. \
+     The read waits one round trip to the master.",
 );
 
 pub(crate) const DISCONNECT: Param = Param::new(

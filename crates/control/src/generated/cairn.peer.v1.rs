@@ -5,7 +5,7 @@
 /// "You" is the receiving node. A group's id has 16 bytes, the most significant first.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Request {
-    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub kind: ::core::option::Option<request::Kind>,
 }
 /// Nested message and enum types in `Request`.
@@ -33,12 +33,15 @@ pub mod request {
         /// Would you take writes after a failover?
         #[prost(message, tag = "7")]
         Candidacy(super::Empty),
+        /// What must my replica apply before it answers the reads that it has received?
+        #[prost(message, tag = "8")]
+        ReadPoint(super::ReadPointRequest),
     }
 }
 /// The answer to a Request, unless it is a refusal or a number: those have the encoding of version 0.3.0.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Answer {
-    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub kind: ::core::option::Option<answer::Kind>,
 }
 /// Nested message and enum types in `Answer`.
@@ -66,6 +69,8 @@ pub mod answer {
         MissedChanges(super::MissedChanges),
         #[prost(message, tag = "9")]
         Candidacy(super::Candidacy),
+        #[prost(message, tag = "10")]
+        ReadPoint(super::ReadPoint),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -163,6 +168,26 @@ pub struct Health {
     /// How many of the other followers that vote it does not reach.
     #[prost(uint32, tag = "4")]
     pub unreached_count: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadPointRequest {
+    #[prost(bytes = "vec", tag = "1")]
+    pub group: ::prost::alloc::vec::Vec<u8>,
+    #[prost(uint64, tag = "2")]
+    pub replica: u64,
+    /// Answer only when the log clock has reached your time.
+    #[prost(bool, tag = "3")]
+    pub advances_clock: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadPoint {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// The leader's time, in ms since 1970.
+    #[prost(uint64, tag = "3")]
+    pub time_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Candidacy {

@@ -125,6 +125,8 @@ pub(crate) enum Request {
     FreeMemory,
     /// Would you take writes after a failover? Nodes up to version 0.3.0 refuse the request.
     Candidacy,
+    /// What must my replica apply before it answers reads? Nodes up to version 0.3.0 refuse the request.
+    ReadPoint { group: GroupId, replica: ReplicaId, advances_clock: bool },
     /// I am in this group at this client address, and one of its members was at your address. Do you lead another
     /// group? Nodes up to version 0.3.0 refuse the request.
     SecondMaster { group: GroupId, sender: String, leads: bool },
@@ -183,6 +185,8 @@ pub(crate) enum Answer {
     Acknowledged(Option<LogId>),
     /// For [`Request::Candidacy`].
     Candidacy(Candidacy),
+    /// For [`Request::ReadPoint`].
+    ReadPoint(shard::ReadPoint),
     /// For [`Request::Profile`].
     Profile(Profile),
     /// For [`Request::Admin`].

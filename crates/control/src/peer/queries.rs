@@ -23,6 +23,20 @@ pub async fn ask_read_index(node: &ControlPlane, leader: &Member, group: GroupId
     }
 }
 
+/// Asks a group's leader for a read point for this node's replica.
+pub async fn ask_read_point(
+    node: &ControlPlane,
+    leader: &Member,
+    group: &raft::Group,
+    advances_clock: bool,
+) -> Option<shard::ReadPoint> {
+    let request = Request::ReadPoint { group: group.id(), replica: group.me().replica, advances_clock };
+    match ask(node.transport()?, &leader.address(), &request).await? {
+        Answer::ReadPoint(point) => Some(point),
+        _ => None,
+    }
+}
+
 /// Asks a member to sync the group's log to disk up to this index. Returns the index that is on the member's disk.
 pub async fn request_log_sync(node: &ControlPlane, member: &Member, group: GroupId, index: u64) -> Option<u64> {
     match ask(node.transport()?, &member.address(), &Request::Store { group, index }).await? {

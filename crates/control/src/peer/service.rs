@@ -81,6 +81,13 @@ async fn read_index(node: &ControlPlane, group: GroupId) -> Answer {
     }
 }
 
+async fn read_point(node: Arc<ControlPlane>, group: GroupId, follower: ReplicaId, advances_clock: bool) -> Bytes {
+    let replica = node.replica_of(group).filter(|replica| replica.group().is_some_and(|of| of.id() == group));
+    let Some(replica) = replica else { return Answer::NotNow.encode() };
+    let point = replica.grant_read_point(follower, advances_clock, node.clock.monotonic_ns(), node.time_ms()).await;
+    point.map_or(Answer::NotNow, Answer::ReadPoint).encode()
+}
+
 async fn store(node: &ControlPlane, group: GroupId, index: u64) -> Answer {
     let replica = node.replica_of(group).filter(|replica| replica.group().is_some_and(|of| of.id() == group));
     let stored = match &replica {
@@ -116,6 +123,9 @@ impl PeerService for Peers {
         } else {
             match Request::decode(&message) {
                 Some(Request::ReadIndex(group)) => Work::ReadIndex(Arc::clone(&self.node), group),
+                Some(Request::ReadPoint { group, replica, advances_clock }) => {
+                    Work::Boxed(Box::pin(read_point(Arc::clone(&self.node), group, replica, advances_clock)))
+                }
                 Some(Request::Store { group, index }) => Work::Store(Arc::clone(&self.node), group, index),
                 Some(Request::ReplicaLog { group, replica }) => {
                     Work::ReplicaLog(Arc::clone(&self.node), group, replica)
@@ -167,23 +177,20 @@ impl Peers {
         Self { node }
     }
 
-    /// Answers requests about function libraries and ACL users.
-    fn share(&self, request: &Request) -> Answer {
-        match request {
-            Request::Users(group, users) => propose_users_of_peer(&self.node, *group, users),
-            Request::FunctionsVersion(group) => {
-                functions_version(&self.node, *group).map_or(Answer::NotNow, Answer::Index)
-            }
-            _ => Answer::Index(oldest_users_version(&self.node)),
-        }
+    fn functions_version(&self, group: GroupId) -> Answer {
+        functions_version(&self.node, group).map_or(Answer::NotNow, Answer::Index)
+    }
+
+    fn identity(&self) -> Answer {
+        Answer::Node { node: self.node.id(), group: self.node.local.identity().map(|identity| identity.group) }
     }
 
     fn answer(&self, request: Option<Request>) -> Answer {
         match request {
             None => Answer::Refused("a message that this version does not know".to_owned()),
-            Some(asked @ (Request::UsersVersion | Request::Users(..) | Request::FunctionsVersion(_))) => {
-                self.share(&asked)
-            }
+            Some(Request::UsersVersion) => Answer::Index(oldest_users_version(&self.node)),
+            Some(Request::Users(group, users)) => propose_users_of_peer(&self.node, group, &users),
+            Some(Request::FunctionsVersion(group)) => self.functions_version(group),
             Some(Request::ModulesVersion) => Answer::Index(oldest_modules_version(&self.node)),
             Some(Request::FeedConsumed(group, id)) => keep_feed_alive_for_peer(&self.node, group, &id),
             Some(Request::Settings(group, lines)) => propose_settings_of_peer(&self.node, group, &lines),
@@ -210,9 +217,7 @@ impl Peers {
             Some(Request::Membership { group, index }) => outdated_sole_voter::answer(&self.node, group, index),
             Some(Request::Promote(group)) => self.promote(group),
             Some(Request::Process) => Answer::Process { node: self.node.id(), run: self.node.process.run },
-            Some(Request::Probe) => {
-                Answer::Node { node: self.node.id(), group: self.node.local.identity().map(|identity| identity.group) }
-            }
+            Some(Request::Probe) => self.identity(),
             Some(Request::Bootstrap(invitation)) => self.form(&invitation),
             Some(Request::Follow(member)) => join::admit(&self.node, member),
             Some(Request::Join { member }) if chooses_voters(&self.node) => join::admit(&self.node, member),
@@ -231,6 +236,7 @@ impl Peers {
             Some(Request::Recoveries(cluster, node)) => answer_recoveries(&self.node, cluster, node),
             Some(
                 Request::ReadIndex(_)
+                | Request::ReadPoint { .. }
                 | Request::Store { .. }
                 | Request::ReplicaLog { .. }
                 | Request::Truncated { .. }

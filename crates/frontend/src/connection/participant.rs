@@ -204,7 +204,8 @@ impl Connection {
         let control = &self.io.node.control;
         let barrier =
             || replica.confirm_reading(async |leader, group| control::ask_read_index(control, leader, group).await);
-        if !control.holds_lease(replica) && timeout(SHARD_TIMEOUT, barrier()).await != Ok(true) {
+        let is_current = control.holds_lease(replica) && !replica.may_trail_followers();
+        if !is_current && timeout(SHARD_TIMEOUT, barrier()).await != Ok(true) {
             return Err(Failure::NotHere);
         }
         let workspace = self.participation(attempt).workspace.as_ref().ok_or(Failure::NotHere)?;

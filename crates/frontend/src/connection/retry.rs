@@ -2,6 +2,7 @@
 //! negotiation of log entry formats.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft::Clock;
@@ -13,6 +14,12 @@ use crate::session::{Barrier, is_busy_for_long};
 
 /// The pause before a leader retries a read barrier that has failed, perhaps because of a leader transfer.
 const CONFIRM_AGAIN_AFTER: Duration = Duration::from_millis(5);
+
+/// The pause before a follower asks again for a read point.
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(20);
+
+const FOLLOWS_REDIS: &str =
+    "MASTERDOWN replica-reads is linearizable, but this server follows a master whose copies are asynchronous";
 
 /// A command that waits for a leader checks for one at least this often.
 const LEADERLESS_POLL_EVERY: Duration = Duration::from_millis(250);
@@ -53,6 +60,21 @@ impl Connection {
                 false => self.exchange.denied = Some(shard::DIFFERS),
             };
         }
+        let forbids_stale = self.settings.replication.has_linearizable_reads;
+        if forbids_stale && replica.shard.applied.import.is_importing.load(Ordering::Relaxed) {
+            self.exchange.denied = Some(FOLLOWS_REDIS);
+            return;
+        }
+        if forbids_stale && !replica.leads() {
+            return self.reach_read_point(false).await;
+        }
+        if self.io.node.control.holds_lease(&replica)
+            && replica.leads()
+            && tokio::time::timeout(SHARD_TIMEOUT, replica.apply_all_committed()).await.is_ok()
+        {
+            self.exchange.barrier = Barrier::Confirmed;
+            return;
+        }
         if !replica.leads() && !replica.shard.role.may_read_older_data() {
             if Box::pin(replica.catch_up()).await {
                 self.exchange.barrier = Barrier::CaughtUp;
@@ -87,6 +109,27 @@ impl Connection {
             Confirmed::Elsewhere => (),
             Confirmed::No if self.session.client.is_backend() => self.session.proxy.stop_request(),
             Confirmed::No => self.exchange.denied = Some(if may_reroute { adapters::DOWN } else { MASTERDOWN }),
+        }
+    }
+
+    /// With `replica-reads linearizable`: waits until this follower has every acknowledged write, or leads.
+    pub(super) async fn reach_read_point(&mut self, advances_clock: bool) {
+        let (replica, control) = (&self.session.replica, &self.io.node.control);
+        let reaching = async {
+            while !replica.leads() {
+                let ask =
+                    async |leader: &_, group: &_| control::ask_read_point(control, leader, group, advances_clock).await;
+                match replica.reach_read_point(advances_clock, ask).await {
+                    Some(point) => return Barrier::ReadPoint(point.time_ms),
+                    None => tokio::time::sleep(ASK_AGAIN_AFTER).await,
+                }
+            }
+            Barrier::Pending
+        };
+        match tokio::time::timeout(SHARD_TIMEOUT, reaching).await {
+            Ok(barrier) => self.exchange.barrier = barrier,
+            Err(_) if self.session.client.is_backend() => self.session.proxy.stop_request(),
+            Err(_) => self.exchange.denied = Some(MASTERDOWN),
         }
     }
 

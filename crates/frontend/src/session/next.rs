@@ -45,6 +45,8 @@ pub(crate) enum Next {
     Replies,
     /// Have the group confirm that this replica may answer reads, or let a follower catch up; then dispatch the command again.
     ReadBarrier,
+    /// On a follower: have the leader advance the log clock, because a key is due; then dispatch the command again.
+    LogClock,
     /// Switch the session to this replica, which serves the command's slot; then dispatch the command again.
     Replica(Arc<Replica>),
     /// Wait until the command's shard has a leader that is visible to clients; then dispatch the command again.
@@ -89,6 +91,7 @@ impl Next {
             self,
             Self::Replies
                 | Self::ReadBarrier
+                | Self::LogClock
                 | Self::PauseEnd
                 | Self::Start
                 | Self::Busy

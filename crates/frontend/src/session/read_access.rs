@@ -1,6 +1,8 @@
 //! Read access to a shard's data for a connection's commands. Many commands share one acquisition of the read lock, and
 //! they read only if this replica may answer.
 
+use std::sync::atomic::Ordering;
+
 use keyspace::{FETCHED_MAX, Spot};
 use parking_lot::RwLockReadGuard;
 use resp::{ArgumentRanges, parse_stored};
@@ -22,6 +24,8 @@ pub(crate) struct ReadAccess<'a> {
     /// Whether this replica may answer reads; `None` until the first read decides it.
     right: Option<ReadRight>,
     barrier: Barrier,
+    /// `replica-reads linearizable`.
+    forbids_stale: bool,
     guard: Option<RwLockReadGuard<'a, Data>>,
     reads: u32,
 }
@@ -31,15 +35,22 @@ pub(crate) struct ReadAccess<'a> {
 pub(super) enum ReadRight {
     /// Yes: the replica leads.
     Linearizable,
+    /// Yes: the replica follows, and has applied a read point of its leader.
+    Fresh,
     /// Yes, with data that may be stale: the replica follows.
     Stale,
     /// Only after a read barrier. There are three cases. A leader may have lost its leadership. A recent leader may
     /// lack writes that it had shown to clients. A follower holds entries that may be committed but are not applied.
-    /// For a fenced follower the barrier fails.
+    /// With `replica-reads linearizable`, any follower needs a read point. For a fenced follower the barrier fails.
     Unconfirmed,
 }
 
 impl ReadRight {
+    /// Whether the read waits for keys that a transaction across shards has locked. A stale read ignores locks.
+    pub(crate) fn heeds_locks(self) -> bool {
+        matches!(self, Self::Linearizable | Self::Fresh)
+    }
+
     /// The time by which keys expire for a read. A stale read cannot wait for the entry that removes a key.
     pub(crate) fn now_ms(self, log_clock_ms: u64, wall_ms: u64) -> u64 {
         if self == Self::Stale { log_clock_ms.max(wall_ms) } else { log_clock_ms }
@@ -56,11 +67,24 @@ pub(crate) enum Barrier {
     CaughtUp,
     /// The group has confirmed that this replica has every acknowledged write.
     Confirmed,
+    /// This follower has applied a read point with this time of its leader.
+    ReadPoint(u64),
 }
 
 impl<'a> ReadAccess<'a> {
-    pub(crate) fn new(replica: &'a Replica, wall_ms: u64, seed: u64, barrier: Barrier) -> Self {
-        Self { replica, shard: &replica.shard, wall_ms, seed, right: None, barrier, guard: None, reads: 0 }
+    pub(crate) fn new(replica: &'a Replica, wall_ms: u64, seed: u64, barrier: Barrier, forbids_stale: bool) -> Self {
+        let wall_ms = if let Barrier::ReadPoint(leader_ms) = barrier { leader_ms } else { wall_ms };
+        Self {
+            replica,
+            shard: &replica.shard,
+            wall_ms,
+            seed,
+            right: None,
+            barrier,
+            forbids_stale,
+            guard: None,
+            reads: 0,
+        }
     }
 
     /// Returns a new random seed for the next command.
@@ -74,10 +98,17 @@ impl<'a> ReadAccess<'a> {
     pub(super) fn right(&mut self, holds_lease: impl FnOnce() -> bool) -> ReadRight {
         let (replica, shard, barrier) = (self.replica, self.shard, self.barrier);
         let confirmed = barrier == Barrier::Confirmed;
+        let forbids_stale = self.forbids_stale;
         *self.right.get_or_insert_with(|| match shard.role.serving_state() {
-            ServingState::Leading if confirmed || holds_lease() => ReadRight::Linearizable,
+            // The shard follows a server of Redis.
+            _ if forbids_stale && shard.applied.import.is_importing.load(Ordering::Relaxed) => ReadRight::Unconfirmed,
+            ServingState::Leading if confirmed || holds_lease() && !replica.may_trail_followers() => {
+                ReadRight::Linearizable
+            }
             ServingState::Leading => ReadRight::Unconfirmed,
             _ if shard.checks.is_fenced() => ReadRight::Unconfirmed,
+            _ if matches!(barrier, Barrier::ReadPoint(_)) => ReadRight::Fresh,
+            _ if forbids_stale && replica.group().is_some() => ReadRight::Unconfirmed,
             _ if shard.role.may_read_older_data() && !confirmed => ReadRight::Unconfirmed,
             _ if barrier == Barrier::Pending && replica.must_catch_up() => ReadRight::Unconfirmed,
             ServingState::Following | ServingState::Leaderless | ServingState::Awaiting => ReadRight::Stale,

@@ -262,9 +262,9 @@ impl Session {
         publish_all(&self.subscriptions, &outcome.published)
     }
 
-    /// The keys that a read of this session can use. A stale read ignores locks.
+    /// The keys that a read of this session can use.
     pub(super) fn script_scope<'a>(&self, data: &'a Data, right: ReadRight) -> ScriptScope<'a> {
-        let transactions = (right == ReadRight::Linearizable).then_some(&data.transactions);
+        let transactions = right.heeds_locks().then_some(&data.transactions);
         ScriptScope { fence: &data.fence, transactions, is_proxied: self.proxy.may_coordinate(&self.node) }
     }
 

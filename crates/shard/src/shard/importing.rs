@@ -12,7 +12,7 @@ pub struct ImportStatus {
     /// Only a part of the data is loaded, so no client may be served.
     pub is_incomplete: AtomicBool,
     /// Clients cannot change the data.
-    pub(crate) is_importing: AtomicBool,
+    pub is_importing: AtomicBool,
     /// The node is configured to replicate from an external server.
     has_source: AtomicBool,
     /// The first failed command in the most recent entry that had a failure.

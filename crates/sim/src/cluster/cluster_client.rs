@@ -196,7 +196,7 @@ impl ClusterClient {
 
     fn heard(&self, exchange: Exchange, start: u64) -> Response {
         let end = self.oracle.borrow_mut().event();
-        let by_leader = Some(!self.readonly);
+        let by_leader = Some(!self.readonly || self.oracle.borrow().has_fresh_replicas);
         let Exchange { replies, gave_up, .. } = exchange;
         Response { replies, span: Span { start, end }, by_leader, host: self.last.0, gave_up }
     }

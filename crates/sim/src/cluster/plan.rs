@@ -116,6 +116,8 @@ pub(crate) struct Plan {
     pub(crate) forgets_candidate: bool,
     /// Whether slots migrate with their keys. Otherwise the operator reassigns a slot only once it has no keys.
     pub(crate) migrates_keys: bool,
+    /// The nodes have `replica-reads linearizable`, and most clients read from replicas.
+    pub(crate) has_fresh_replicas: bool,
     /// The events with their start times, ordered by time.
     pub(crate) events: Vec<(Duration, Event)>,
     /// The slot migrations of a [`RunKind::Moves`] run, in order.
@@ -165,6 +167,7 @@ impl Plan {
                 .filter(|&drawn| is_rough && drawn.is_multiple_of(2))
                 .map(|drawn| drawn / 2 % 100),
             forgets_candidate: is_rough && seed.of("last failover", 0) % 4 == 1,
+            has_fresh_replicas: false,
             migrates_keys: !seed.of("carried slots", 0).is_multiple_of(3),
             events: Vec::new(),
             moves: Vec::new(),
@@ -196,6 +199,10 @@ impl Plan {
             moves: (0..MIGRATION_COUNT).map(|_| PlannedMove::draw(&mut random)).collect(),
             ..Self::draw(seed)
         }
+    }
+
+    pub(crate) fn with_fresh_replicas(self) -> Self {
+        Self { has_fresh_replicas: true, ..self }
     }
 
     /// Whether the run has no faults.

@@ -73,7 +73,9 @@ pub(crate) struct Run {
 impl Run {
     pub(crate) fn new(seed: Seed, plan: Plan, trace: Trace) -> Self {
         let has_proxy = matches!(plan.kind, RunKind::Proxied | RunKind::Transactions);
-        let node_configs = (0..HOSTS).map(|host| node_config(host).with_proxy_port(has_proxy)).collect();
+        let node_configs = (0..HOSTS)
+            .map(|host| node_config(host).with_proxy_port(has_proxy).with_fresh_replicas(plan.has_fresh_replicas))
+            .collect();
         let hosts_config = HostsConfig {
             links: plan.links,
             pace: plan.pace,
@@ -82,6 +84,7 @@ impl Run {
             kept: DurabilityTracker::default(),
         };
         let harness = Harness::new(seed, hosts_config, plan.jumps_clocks(), trace);
+        harness.oracle.borrow_mut().has_fresh_replicas = plan.has_fresh_replicas;
         let hosts = || Rc::clone(&harness.hosts);
         let injector = Rc::new(RefCell::new(Injector::new(hosts(), plan.pace)));
         let watch = Rc::new(RefCell::new(InvariantChecker::new(plan.suspends())));
@@ -119,7 +122,8 @@ impl Run {
     }
 
     fn begin_client(&self, number: usize) -> JoinHandle<()> {
-        let readonly = number > 0 && self.harness.seed.of("readonly", number as u64).is_multiple_of(4);
+        let is_drawn = self.harness.seed.of("readonly", number as u64).is_multiple_of(4);
+        let readonly = number > 0 && (is_drawn || self.plan.has_fresh_replicas);
         let (client, is_over) = (self.client(number, readonly), Rc::clone(&self.is_over));
         tasks::spawn(client.work(move || !is_over.get()))
     }

@@ -67,6 +67,8 @@ pub(crate) struct Plan {
     pub(crate) fills: bool,
     /// The leader compares the replicas every second.
     pub(crate) compares: bool,
+    /// The nodes have `replica-reads linearizable`.
+    pub(crate) has_fresh_replicas: bool,
     /// The clients use the proxy port (`proxy.rs`).
     pub(crate) proxied: bool,
     /// How many clients use the normal port.
@@ -159,6 +161,15 @@ impl Plan {
         Self { compares: true, ..plan }
     }
 
+    /// Draws the plan of a run with three voters whose followers must never answer with stale data.
+    pub(crate) fn draw_replica_reads(seed: Seed) -> Self {
+        let mut plan = Self::draw_for(3, SmallRng::seed_from_u64(seed.of("plan of a shard with fresh replicas", 0)));
+        if !plan.is_calm() {
+            plan.draw_deaf_transfers(&mut SmallRng::seed_from_u64(seed.of("deaf transfers", 0)));
+        }
+        Self { has_fresh_replicas: true, ..plan }
+    }
+
     /// Adds faults in which the leader first stops receiving and later stops sending too. Its last entries are
     /// replicated, but it does not learn that. So it cannot know the outcome of those commands when another leader is
     /// elected.
@@ -190,6 +201,7 @@ impl Plan {
             logs_scripts: false,
             fills: false,
             compares: false,
+            has_fresh_replicas: false,
             proxied: false,
             clients: random.random_range(3..=6),
             length: Duration::from_millis(length_ms),

@@ -72,6 +72,7 @@ impl Run {
         let hosts_config = HostsConfig { links: plan.links, pace: plan.pace, clocks: &plan.clocks, node_configs, kept };
         // Treat eviction like a clock jump, because both remove a key before its expiry time.
         let harness = Harness::new(seed, hosts_config, plan.jumps_clocks() || plan.fills, trace);
+        harness.oracle.borrow_mut().has_fresh_replicas = plan.has_fresh_replicas;
         let injector = Injector::new(Rc::clone(&harness.hosts), plan.pace);
         Self { plan, harness, injector, postponed: None, older: None, first_term: None, unavailable_early: None }
     }
@@ -394,5 +395,6 @@ fn node_config(number: usize, plan: &Plan) -> NodeConfig {
         flags.push("--initial-members".into());
         flags.extend((0..plan.voters).map(client_address));
     }
-    NodeConfig { flags, member_index: (plan.voters > 1).then_some(number) }.with_proxy_port(plan.proxied)
+    let config = NodeConfig { flags, member_index: (plan.voters > 1).then_some(number) };
+    config.with_proxy_port(plan.proxied).with_fresh_replicas(plan.has_fresh_replicas)
 }

@@ -136,7 +136,7 @@ impl ShardClient {
         Response {
             replies,
             span: Span { start, end },
-            by_leader: None,
+            by_leader: self.oracle.borrow().has_fresh_replicas.then_some(true),
             host,
             gave_up: outcome == Err(CallError::GivenUp),
         }

@@ -57,14 +57,7 @@ impl Request {
             Self::Process => out.u8(21),
             Self::Listeners => out.u8(25),
             Self::AddressOf(cluster, node) => out.about_bytes(22, *cluster, &node.0),
-            Self::Acknowledged { group, voters } => {
-                out.about(23, *group);
-                out.u8(u8::try_from(voters.len()).expect("a group has few members"));
-                for (replica, upto) in voters {
-                    out.u64(replica.0);
-                    out.log_id(*upto);
-                }
-            }
+            Self::Acknowledged { group, voters } => out.acknowledged(*group, voters),
             Self::LastAcknowledged { group, replica } => out.about_number(24, *group, replica.0),
             Self::FunctionsVersion(group) => out.about(26, *group),
             Self::Settings(group, lines) => out.about_bytes(40, *group, lines),
@@ -80,6 +73,7 @@ impl Request {
             Self::Health(_)
             | Self::FreeMemory
             | Self::Candidacy
+            | Self::ReadPoint { .. }
             | Self::SecondMaster { .. }
             | Self::Membership { .. }
             | Self::MissedChanges { .. }
@@ -177,6 +171,7 @@ impl Answer {
             Self::Recoveries(known) => out.recoveries(known),
             Self::Health { .. }
             | Self::Candidacy(_)
+            | Self::ReadPoint(_)
             | Self::Check(_)
             | Self::SecondMaster { .. }
             | Self::MissedChanges { .. } => out.with_bytes(PROTO, &self.to_proto()),
@@ -348,6 +343,15 @@ impl Writer {
     fn with_member(&mut self, kind: u8, member: &Member) {
         self.u8(kind);
         self.member(member);
+    }
+
+    fn acknowledged(&mut self, group: GroupId, voters: &[(ReplicaId, raft::LogId)]) {
+        self.about(23, group);
+        self.u8(u8::try_from(voters.len()).expect("a group has few members"));
+        for (replica, upto) in voters {
+            self.u64(replica.0);
+            self.log_id(*upto);
+        }
     }
 
     fn offsets(&mut self, offsets: &[(NodeId, u64)]) {

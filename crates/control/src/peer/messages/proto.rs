@@ -4,7 +4,7 @@ use bytes::Bytes;
 use config::SharedValue;
 use prost::Message as _;
 use raft::GroupId;
-use shard::{CheckProgress, CheckQuery, CheckReply, KeyDigest, VoterReport};
+use shard::{CheckProgress, CheckQuery, CheckReply, KeyDigest, ReadPoint, VoterReport};
 
 use super::{Answer, Request};
 use crate::failover::profile::Candidacy;
@@ -28,6 +28,9 @@ impl Request {
             Self::Health(group) => Kind::Health(bytes_of(group)),
             Self::FreeMemory => Kind::FreeMemory(Empty {}),
             Self::Candidacy => Kind::Candidacy(Empty {}),
+            Self::ReadPoint { group, replica, advances_clock } => {
+                Kind::ReadPoint(proto::ReadPointRequest { group: bytes_of(group), replica: replica.0, advances_clock })
+            }
             Self::SecondMaster { group, sender, leads } => {
                 Kind::SecondMaster(proto::SecondMasterRequest { group: bytes_of(group), sender, leads })
             }
@@ -58,6 +61,9 @@ impl Request {
             Kind::Health(group) => Self::Health(id_of(group)?),
             Kind::FreeMemory(_) => Self::FreeMemory,
             Kind::Candidacy(_) => Self::Candidacy,
+            Kind::ReadPoint(proto::ReadPointRequest { group, replica, advances_clock }) => {
+                Self::ReadPoint { group: id_of(group)?, replica: raft::ReplicaId(replica), advances_clock }
+            }
             Kind::SecondMaster(proto::SecondMasterRequest { group, sender, leads }) => {
                 Self::SecondMaster { group: id_of(group)?, sender, leads }
             }
@@ -104,6 +110,9 @@ impl Answer {
                 min_replicas,
                 unfit_groups: unfit_groups.into_iter().map(bytes_of).collect(),
             }),
+            Self::ReadPoint(ReadPoint { index, term, time_ms }) => {
+                Kind::ReadPoint(proto::ReadPoint { index, term, time_ms })
+            }
             Self::SecondMaster { address, serves } => Kind::SecondMaster(proto::SecondMaster { address, serves }),
             Self::Check(CheckReply::Running(CheckProgress { done_keys, total_keys, steps })) => {
                 Kind::CheckRunning(proto::CheckProgress { done_keys, total_keys, steps })
@@ -133,6 +142,9 @@ impl Answer {
             Kind::Candidacy(proto::Candidacy { min_replicas, unfit_groups }) => {
                 let unfit_groups = unfit_groups.into_iter().map(id_of).collect::<Option<_>>()?;
                 Self::Candidacy(Candidacy { min_replicas, unfit_groups })
+            }
+            Kind::ReadPoint(proto::ReadPoint { index, term, time_ms }) => {
+                Self::ReadPoint(ReadPoint { index, term, time_ms })
             }
             Kind::SecondMaster(proto::SecondMaster { address, serves }) => Self::SecondMaster { address, serves },
             Kind::MissedChanges(proto::MissedChanges { users, settings }) => {

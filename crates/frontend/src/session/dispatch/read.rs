@@ -47,14 +47,13 @@ impl Session {
         if reading.is_busy() {
             return Next::Busy;
         }
-        let seed = reading.seed();
-        let wall_ms = reading.wall_ms;
+        let (seed, wall_ms) = (reading.seed(), reading.wall_ms);
         let keyspace = reading.data();
         if !keyspace.fence.admits(spec, arguments) || scanned.is_some_and(|slot| !keyspace.fence.serves(slot)) {
             return self.wait_or_refuse_unserved(exchange);
         }
         self.routing.record_admitted();
-        if let Some(keys) = keyspace.transactions.blocks(spec, arguments).filter(|_| right == ReadRight::Linearizable) {
+        if let Some(keys) = keyspace.transactions.blocks(spec, arguments).filter(|_| right.heeds_locks()) {
             return Next::Locked(Box::new(keys));
         }
         let now_ms = right.now_ms(keyspace.clock_ms(), wall_ms);
@@ -77,15 +76,15 @@ impl Session {
         } else if !commands::try_brief_read(spec, keyspace, arguments, &mut context, &mut exchange.reply) {
             return self.defer_slow_read((spec, arguments), keyspace, context, (right, scanned.is_some()), exchange);
         }
-        let needs_apply =
-            context.expired_by_wall_clock.get() || wait.is_some() && commands::is_null(exchange.reply.since(mark));
-        if needs_apply && is_behind_script(&self.node, &self.replica) {
+        let is_due = context.expired_by_wall_clock.get();
+        // Only an entry may make a key disappear.
+        let needs_clock = is_due && right == ReadRight::Fresh && scanned.is_none();
+        let needs_apply = is_due || wait.is_some() && commands::is_null(exchange.reply.since(mark));
+        if needs_clock || needs_apply && is_behind_script(&self.node, &self.replica) {
             exchange.reply.rollback(mark);
-            return self.wait_for_script(exchange);
+            return if needs_clock { Next::LogClock } else { self.wait_for_script(exchange) };
         }
-        if let Some(wait) = wait
-            && (context.expired_by_wall_clock.get() || commands::is_null(exchange.reply.since(mark)))
-        {
+        if let Some(wait) = wait.filter(|_| needs_apply) {
             exchange.reply.rollback(mark);
             if self.proxy.wants_markers()
                 && let Some(fixed) = commands::with_fixed_ids(keyspace, arguments, &context)
@@ -94,7 +93,13 @@ impl Session {
                 return self.reply_with_marker(Marker::Resend(&fixed), false, exchange);
             }
             self.tracking.record_read(&self.node, &self.client, spec, arguments, &context);
-            return self.defer_read(spec, arguments, wait.timeout, right == ReadRight::Stale, &mut exchange.reply);
+            return self.defer_read(
+                spec,
+                arguments,
+                wait.timeout,
+                right != ReadRight::Linearizable,
+                &mut exchange.reply,
+            );
         }
         self.finish_read((spec, arguments), &context, (right, scanned.is_some()), mark, exchange)
     }
@@ -177,9 +182,7 @@ impl Session {
         }
         // The client may have seen the transaction's result on another shard, so its writes here must not fail the EXEC.
         let spec = commands::lookup(b"WATCH").expect("it has a row");
-        if let Some(keys) =
-            reading.data().transactions.blocks(spec, arguments).filter(|_| right == ReadRight::Linearizable)
-        {
+        if let Some(keys) = reading.data().transactions.blocks(spec, arguments).filter(|_| right.heeds_locks()) {
             return Next::Locked(Box::new(keys));
         }
         match self.multi.watch(arguments, &self.replica, &self.context, reading) {

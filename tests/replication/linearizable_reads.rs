@@ -1,0 +1,90 @@
+//! `replica-reads linearizable`: a replica answers with every acknowledged write, or with an error.
+
+use rustix::process::Signal;
+
+use crate::harness::nodes::{FREE_PORT, Nodes};
+use crate::harness::trio::Trio;
+use crate::harness::{Client, Server, Value, wait_for};
+
+const FLAGS: [&str; 2] = ["--replica-reads", "linearizable"];
+
+/// Three voters, the place of the master, and that of a replica.
+fn trio() -> (Trio, usize, usize) {
+    let trio = Trio::start(&FLAGS);
+    wait_for("three voters", || trio.all_vote().then_some(()));
+    let master = trio.leader();
+    let replica = trio.others(master)[0];
+    (trio, master, replica)
+}
+
+fn in_transaction(client: &mut Client, line: &str) -> Value {
+    assert_eq!([client.run("MULTI").text(), client.run(line).text()], ["OK", "QUEUED"]);
+    client.run("EXEC").elements()[0].clone()
+}
+
+#[test]
+fn every_kind_of_read_sees_the_writes_that_a_paused_replica_has_missed() {
+    let (mut trio, master, replica) = trio();
+    let (mut writer, mut reader) = (trio.nodes[master].client(), trio.nodes[replica].client());
+    assert_eq!(writer.run("FT.CREATE all PREFIX 1 doc: SCHEMA n NUMERIC"), Value::ok());
+    let reads: [fn(&mut Client) -> Value; 4] = [
+        |client| client.run("GET count"),
+        |client| in_transaction(client, "GET count"),
+        |client| client.call(&[b"EVAL_RO", b"return redis.call('GET', 'count')", b"0"]),
+        |client| client.run("FT.SEARCH all * LIMIT 0 0").elements()[0].clone(),
+    ];
+    for (count, read) in (1..=20).zip(reads.iter().cycle()) {
+        trio.nodes[replica].process().stop();
+        (0..10).for_each(|_| assert_eq!(writer.call(&[b"SET", b"ballast", &[0; 100_000]]), Value::ok()));
+        assert_eq!(writer.run(&format!("HSET doc:{count} n 1")), Value::Integer(1));
+        assert_eq!(writer.run("INCR count"), Value::Integer(count));
+        trio.nodes[replica].process().signal(Signal::CONT);
+        assert_eq!(read(&mut reader).text(), count.to_string());
+    }
+    assert!(!writer.run("INFO commandstats").text().contains("cmdstat_get:"));
+}
+
+#[test]
+fn a_replica_without_a_master_refuses_reads_until_it_may_be_stale() {
+    let (mut trio, master, replica) = trio();
+    assert_eq!(trio.nodes[master].client().run("SET key 1"), Value::ok());
+    let mut reader = trio.nodes[replica].client();
+    assert_eq!(reader.run("GET key"), Value::bulk("1"));
+    trio.others(replica).into_iter().for_each(|other| trio.nodes[other].process().stop());
+    assert!(reader.run("GET key").is_error("MASTERDOWN"));
+    assert_eq!(reader.run("CONFIG SET replica-reads stale"), Value::ok());
+    assert_eq!(reader.run("GET key"), Value::bulk("1"));
+}
+
+#[test]
+fn a_key_that_is_gone_on_a_replica_is_gone_on_the_master() {
+    let (trio, master, replica) = trio();
+    let (mut writer, mut reader) = (trio.nodes[master].client(), trio.nodes[replica].client());
+    for _ in 0..20 {
+        assert_eq!(writer.run("SET key 1 PX 20"), Value::ok());
+        while reader.run("GET key") == Value::bulk("1") {}
+        // A transaction goes by the log clock alone.
+        assert_eq!(in_transaction(&mut writer, "GET key"), Value::Null);
+    }
+}
+
+#[test]
+fn a_replica_waits_for_a_transaction_across_shards() {
+    let nodes = Nodes::create_with(3, 1, &[&format!("proxy-port {FREE_PORT}"), "replica-reads linearizable"]);
+    nodes.await_whole();
+    let mut writer = Client::connect(nodes.proxy_port(0));
+    let mut readers = ["{a}", "{b}"].map(|key| (key, nodes.client(nodes.replica_of(nodes.master_of(0, key)))));
+    readers.iter_mut().for_each(|(_, reader)| assert_eq!(reader.run("READONLY"), Value::ok()));
+    for count in 0..200 {
+        assert_eq!(writer.run(&format!("MSET {{a}} {count} {{b}} {count}")), Value::ok());
+        let (key, reader) = &mut readers[count % 2];
+        assert_eq!(reader.run(&format!("GET {key}")).text(), count.to_string());
+    }
+}
+
+#[test]
+fn a_single_server_reads_as_usual() {
+    let server = Server::start(&FLAGS);
+    let mut client = server.client();
+    assert_eq!([client.run("SET key 1"), client.run("GET key")], [Value::ok(), Value::bulk("1")]);
+}
