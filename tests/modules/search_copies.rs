@@ -138,9 +138,13 @@ fn a_replica_follows_the_definitions_in_the_change_feed() {
 
 #[test]
 fn a_temporary_index_is_not_copied_to_a_server_whose_keys_it_would_delete() {
-    let (source, target) = (library(), Server::start(&[]));
-    fill(&mut source.client(), &["FT.CREATE brief TEMPORARY 600 SCHEMA title TEXT"]);
-    let import = format!("import redis://{} --into {}", address(source.port), address(target.port));
-    admin_says(&import, true, "not copied: the search index brief: it is TEMPORARY");
-    assert_eq!(target.client().run("FT._LIST").elements().iter().map(Value::text).collect::<Vec<_>>(), ["books"]);
+    let source = library();
+    fill(&mut source.client(), &["FT.CREATE brief TEMPORARY 600 SCHEMA title TEXT", "SAVE"]);
+    let file = source.client().run("CONFIG GET dir").elements()[1].text() + "/dump.rdb";
+    for from in [format!("redis://{}", address(source.port)), file] {
+        let target = Server::start(&[]);
+        let import = format!("import {from} --into {}", address(target.port));
+        admin_says(&import, true, "not copied: the search index brief: it is TEMPORARY");
+        assert_eq!(target.client().run("FT._LIST").elements().iter().map(Value::text).collect::<Vec<_>>(), ["books"]);
+    }
 }

@@ -259,6 +259,7 @@ impl LiveCopy<'_> {
             }
         }
         definitions.indexes.check(self.options.skips_unsupported)?;
+        definitions.indexes.leave_out_temporary();
         Ok(definitions)
     }
 

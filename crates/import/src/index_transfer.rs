@@ -64,11 +64,6 @@ pub(crate) fn plan(
     existing: ExistingKeyPolicy,
     left_out: &mut Vec<String>,
 ) -> Result<Vec<Vec<u8>>, CopyError> {
-    for name in source.temporary_names().filter(|name| earlier.resolve(name).is_none()) {
-        let name = name.escape_ascii();
-        left_out.push(format!("the search index {name}: it is TEMPORARY, and would delete keys of the target"));
-    }
-    let (source, earlier) = (&without_temporary(source), &without_temporary(earlier));
     if source == earlier {
         return Ok(Vec::new());
     }
@@ -96,12 +91,6 @@ pub(crate) fn plan(
     }
     let wanted = if existing == ExistingKeyPolicy::Keep { kept.with_new(source) } else { kept.with(source) };
     Ok(wanted.commands_since(&present))
-}
-
-fn without_temporary(catalog: &Catalog) -> Catalog {
-    let mut lasting = catalog.clone();
-    catalog.temporary_names().for_each(|name| lasting.forget(name));
-    lasting
 }
 
 /// Runs the result of [`plan`]. The masters of a cluster share their indexes, so one of them gets the commands.

@@ -131,6 +131,13 @@ impl Indexes {
         }
     }
 
+    /// Leaves out the temporary indexes. In a running target they would expire on their own, and delete its keys too.
+    pub(crate) fn leave_out_temporary(&mut self) {
+        for index in self.catalog.clone().temporary_names() {
+            self.refuse(index, "it is TEMPORARY, and would delete keys of the target");
+        }
+    }
+
     /// Refuses an index of the source, unless its definition was read.
     pub(crate) fn refuse_if_unread(&mut self, index: &[u8], why: &str) {
         if self.catalog.resolve(index).is_none() && !self.refused.contains_key(index) {

@@ -93,6 +93,7 @@ pub fn send(
     let mut uncompared = None;
     let mut expired = None;
     let sent = check(&contents, &mut definitions, &mut writer, first_slot, options).and_then(|mut databases| {
+        definitions.indexes.leave_out_temporary();
         let catalogs = (definitions.indexes.catalog(), &Catalog::default());
         let indexes = index_transfer::plan(&mut writer.target, catalogs, existing, &mut definitions.left_out)?;
         let modules = module_transfer::plan(
