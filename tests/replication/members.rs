@@ -151,3 +151,25 @@ fn two_survivors_that_were_both_recovered_report_each_other() {
     }
     Admin::of(&trio.nodes).await_status(0, "3 of 3 nodes answer");
 }
+
+#[test]
+fn a_server_is_resynced_after_all_other_initial_members_were_replaced() {
+    let mut trio = Trio::start(&["--admin-port", FREE_PORT, "--enable-debug-command", "yes"]);
+    let first = trio.leader();
+    let admin = Admin::of([&trio.nodes[first]]);
+    admin.await_well();
+    assert_eq!(trio.nodes[first].client().run("SET key 1"), Value::ok());
+    let successors = [(); 2].map(|()| Server::start(&[]));
+    for (lost, successor) in trio.others(first).into_iter().zip(&successors) {
+        trio.nodes[lost].kill();
+        admin.does(&format!("replace {} {}", address(trio.nodes[lost].port), address(successor.port)));
+        admin.await_well();
+    }
+    admin.does(&format!("failover --to {}", address(successors[0].port)));
+    admin.await_well();
+    assert_eq!(trio.nodes[first].client().run("DEBUG SET-LOCAL key other"), Value::ok());
+    admin.says("check", 5, "differs");
+    admin.does(&format!("resync {}", address(trio.nodes[first].port)));
+    admin.await_well();
+    assert_eq!(trio.nodes[first].client().run("GET key"), Value::bulk("1"));
+}

@@ -83,7 +83,7 @@ pub(crate) async fn open_group(
         }
         (None, None) => bootstrap_alone(node, settings.client_port())?,
         (None, Some(listed)) => {
-            let identity = join_or_bootstrap(node, listed, &transport, true).await?;
+            let identity = join_or_bootstrap(node, listed, &[], &transport, true).await?;
             decision::begin_fresh(&log_store, identity.group).await?;
             identity
         }
@@ -191,7 +191,9 @@ async fn replace_if_superseded(
     // again.
     node.local.change_manifest(|manifest| manifest.shards.clear())?;
     node.quarantine.end(group);
-    let fresh = join_or_bootstrap(node, listed, transport, false).await?;
+    // The other listed servers may all have been replaced since.
+    let present: Vec<_> = members.members().filter(|member| member.node != node.id()).map(Member::address).collect();
+    let fresh = join_or_bootstrap(node, listed, &present, transport, false).await?;
     decision::begin_fresh(log_store, fresh.group).await?;
     Ok(fresh)
 }
@@ -231,10 +233,11 @@ async fn invite(transport: &PeerTransport, initial_voter: &Member, identity: &Id
 }
 
 /// Gets a replica for an empty node in `initial-members`: polls the other nodes until this node can join a group or, if
-/// `may_bootstrap`, bootstrap one.
+/// `may_bootstrap`, bootstrap one. `known_members` are asked too.
 async fn join_or_bootstrap(
     node: &ControlPlane,
     listed: &InitialMembers,
+    known_members: &[PeerAddress],
     transport: &PeerTransport,
     may_bootstrap: bool,
 ) -> io::Result<Identity> {
@@ -257,7 +260,7 @@ async fn join_or_bootstrap(
         if let Some(identity) = node.local.identity() {
             return Ok(identity);
         }
-        for peer in &formed {
+        for peer in formed.iter().chain(known_members) {
             if let Some(identity) = ask_to_join(node, listed, peer, transport).await? {
                 return Ok(identity);
             }
