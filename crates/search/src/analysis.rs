@@ -74,6 +74,10 @@ impl Language {
             .ok_or_else(|| bad_query("No such language"))
     }
 
+    pub(crate) fn chinese() -> Self {
+        Self::parse(b"chinese").expect("it has a row")
+    }
+
     pub(crate) fn is_chinese(self) -> bool {
         usize::from(self.0) == LANGUAGES.len() - 1
     }
@@ -132,10 +136,21 @@ impl StopWords {
 }
 
 /// A word of a text.
+#[derive(Default)]
 pub(crate) struct Token<'a> {
     /// The word in lower case, without its escapes.
     pub(crate) word: Cow<'a, [u8]>,
     pub(crate) range: Range<usize>,
+    /// For a Chinese character right after another one: the two. A query searches these pairs, so that none of its words
+    /// matches across punctuation or a space.
+    pub(crate) pair: Option<Cow<'a, [u8]>>,
+}
+
+impl<'a> Token<'a> {
+    /// The terms that an index has at the token's position.
+    pub(crate) fn terms(self) -> impl Iterator<Item = Cow<'a, [u8]>> {
+        std::iter::once(self.word).chain(self.pair)
+    }
 }
 
 /// The words of a text, without the stop words.
@@ -159,9 +174,19 @@ pub(crate) fn tokens<'a>(
             }
         }
     });
-    let all = ranges.map(|range| Token { word: lowercase(unescape(&text[range.clone()])), range });
-    all.filter(|token| !stop_words.contains(&token.word))
+    let all = ranges.map(|range| Token { word: lowercase(unescape(&text[range.clone()])), range, pair: None });
+    let mut last_wide = None::<Range<usize>>;
+    all.filter(|token| !stop_words.contains(&token.word)).map(move |mut token| {
+        if language.is_chinese() && text[token.range.start] >= FIRST_WIDE_BYTE {
+            let before = last_wide.replace(token.range.clone()).filter(|before| before.end == token.range.start);
+            token.pair = before.map(|before| lowercase(&text[before.start..token.range.end]));
+        }
+        token
+    })
 }
+
+/// The first byte of U+2000 in UTF-8. In Chinese text, each character from there on is a piece of its own.
+const FIRST_WIDE_BYTE: u8 = 0xe2;
 
 /// The length of the first piece of a run of Chinese text, and whether it is a word and not punctuation.
 ///

@@ -125,9 +125,14 @@ impl Highlighter<'_> {
                     .is_some_and(|stem| is_term(&stem_term(&stem)))
                 || field.is_phonetic && phonetic_term(word).is_some_and(|sound| is_term(&sound))
         };
-        let words: Vec<Word> = tokens(text, StopWords::NONE, self.searcher.language)
-            .map(|token| (token.range, is_match(&token.word)))
-            .collect();
+        let mut words: Vec<Word> = Vec::new();
+        for token in tokens(text, StopWords::NONE, self.searcher.language) {
+            match words.last_mut().filter(|_| token.pair.as_deref().is_some_and(is_term)) {
+                // The characters of a Chinese word share their tags.
+                Some(before) => *before = (before.0.start..token.range.end, true),
+                None => words.push((token.range, is_match(&token.word))),
+            }
+        }
         let tags = tags.unwrap_or([b"", b""]);
         Some(Value::text(match summary {
             Some(summary) => summary.of(text, &words, tags),

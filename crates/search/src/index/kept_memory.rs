@@ -61,10 +61,10 @@ impl Index {
         for (at, field, values) in change.fields() {
             match (&self.fields[at].values, values) {
                 (ValueIndex::Text, FieldValues::Texts(texts)) => {
-                    for token in
-                        texts.iter().flat_map(|text| tokens(text, &self.definition.stop_words, change.after.language))
-                    {
-                        let word = &token.word[..];
+                    let all =
+                        texts.iter().flat_map(|text| tokens(text, &self.definition.stop_words, change.after.language));
+                    for word in all.flat_map(|token| token.terms()) {
+                        let word = &word[..];
                         let postings = self.text.ids.get(word).map(|id| &self.text.term(*id).postings);
                         let term_bytes = planned.add(scope, word, postings, owner);
                         let has_stem =

@@ -63,7 +63,7 @@ impl<'c, 'a> Change<'c, 'a> {
             FieldValues::Texts(texts) if is_text(field) => {
                 let words =
                     texts.iter().flat_map(|text| tokens(text, &self.definition.stop_words, self.after.language));
-                let (count, distinct_count) = count(words.map(|token| token.word), text_bytes);
+                let (count, distinct_count) = count(words.flat_map(|token| token.terms()), text_bytes);
                 let term_count = distinct_count * (1 + usize::from(field.is_stemmed) + usize::from(field.is_phonetic));
                 count * WORD_BYTES + term_count * TERM_BYTES + 3 * text_bytes
             }

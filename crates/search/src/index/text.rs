@@ -129,14 +129,15 @@ impl<'a> Words<'a> {
             let (FieldKind::Text { number, .. }, FieldValues::Texts(texts)) = (field.kind, values) else { continue };
             for (at, text) in texts.iter().enumerate() {
                 position += if at == 0 { FIELD_GAP - 1 } else { MULTI_VALUE_GAP - 1 };
-                let empty = (text.is_empty() && field.indexes_empty).then(Cow::default);
-                for word in tokens(text, &definition.stop_words, language)
-                    .map(|token| token.word)
-                    .chain(empty)
-                    .take(POSITION_MAX.saturating_sub(position) as usize + 1)
-                {
+                let empty = (text.is_empty() && field.indexes_empty).then(crate::analysis::Token::default);
+                let all = tokens(text, &definition.stop_words, language).chain(empty);
+                for token in all.take(POSITION_MAX.saturating_sub(position) as usize + 1) {
                     position += 1;
-                    words.push((word, position << FIELD_BITS | number as u32, field.is_stemmed));
+                    let place = position << FIELD_BITS | number as u32;
+                    words.push((token.word, place, field.is_stemmed));
+                    if let Some(pair) = token.pair {
+                        words.push((pair, place, false));
+                    }
                 }
                 if position > POSITION_MAX {
                     return Err("The document has more than 32 million positions of words".into());

@@ -11,7 +11,7 @@ use module_api::{Error, Outcome};
 
 use super::scanner::{Scanner, Text, TextKind, Token};
 use super::{Clause, Grammar, Node, Pattern, PatternKind, Query};
-use crate::analysis::{StopWords, lowercase, tokens, unescape};
+use crate::analysis::{Language, StopWords, lowercase, tokens, unescape};
 use crate::definition::FieldMask;
 use crate::error::{over_limit, shown, syntax, unsupported};
 
@@ -206,44 +206,51 @@ impl<'a> Parser<'a> {
         if word.is_empty() {
             return self.empty_text().map(Some);
         }
-        if self.is_split(&word) {
-            return self.phrase_of(&word);
+        if is_split(&word, self.grammar.language) {
+            return self.phrase_of(&word, self.grammar.language);
         }
+        let in_chinese = self.in_chinese_keys(&word)?;
         let is_stop_word = !is_parameter && self.grammar.stop_words.contains(&word);
-        Ok((!is_stop_word).then(|| Clause::Word(word, self.fields).into()))
+        Ok(combine((!is_stop_word).then(|| Clause::Word(word, self.fields).into()), in_chinese, true))
     }
 
     fn phrase(&mut self, text: Text<'a>) -> Outcome<Option<Node>> {
         if self.take_text(text)?.is_empty() {
             return self.empty_text().map(Some);
         }
-        self.phrase_of(text.bytes)
+        Ok(combine(self.phrase_of(text.bytes, self.grammar.language)?, self.in_chinese_keys(text.bytes)?, true))
     }
 
-    /// Whether the index has this word only in pieces, as Chinese text.
-    fn is_split(&self, word: &[u8]) -> bool {
-        let language = self.grammar.language;
-        let is_piece = |token: crate::analysis::Token<'_>| token.range.len() < word.len();
-        language.is_chinese() && !word.is_ascii() && tokens(word, StopWords::NONE, language).any(is_piece)
+    /// The clause that finds a text in the keys which are Chinese only by their LANGUAGE_FIELD, if it needs one.
+    fn in_chinese_keys(&mut self, text: &[u8]) -> Outcome<Option<Node>> {
+        let may_differ = self.grammar.definition.language_field.is_some() && !self.grammar.language.is_chinese();
+        let is_needed = may_differ
+            && tokens(text, StopWords::NONE, Language::default())
+                .any(|token| is_split(&token.word, Language::chinese()));
+        if is_needed { self.phrase_of(text, Language::chinese()) } else { Ok(None) }
     }
 
     /// The clause for a pattern. Chinese characters match anywhere in a text, so a star beside them changes nothing.
     fn pattern_clause(&mut self, pattern: Pattern) -> Outcome<Option<Node>> {
-        match pattern.kind {
-            _ if !self.is_split(&pattern.text) => Ok(Some(Clause::Pattern(pattern, self.fields).into())),
-            PatternKind::Prefix | PatternKind::Suffix | PatternKind::Infix
-                if !pattern.text.iter().any(u8::is_ascii) =>
-            {
-                self.phrase_of(&pattern.text)
+        let is_plain = matches!(pattern.kind, PatternKind::Prefix | PatternKind::Suffix | PatternKind::Infix)
+            && !pattern.text.iter().any(u8::is_ascii);
+        match (is_split(&pattern.text, self.grammar.language), is_plain) {
+            (true, true) => self.phrase_of(&pattern.text, self.grammar.language),
+            (true, false) => Err(unsupported("such a pattern in Chinese")),
+            (false, _) => {
+                let in_chinese = if is_plain { self.in_chinese_keys(&pattern.text)? } else { None };
+                Ok(combine(Some(Clause::Pattern(pattern, self.fields).into()), in_chinese, true))
             }
-            _ => Err(unsupported("such a pattern in Chinese")),
         }
     }
 
-    fn phrase_of(&mut self, text: &[u8]) -> Outcome<Option<Node>> {
-        let words = tokens(text, self.grammar.stop_words, self.grammar.language).take(TERMS_MAX + 1);
-        let words: Vec<Vec<u8>> = words.map(|token| token.word.into_owned()).collect();
-        self.count_terms(words.len())?;
+    fn phrase_of(&mut self, text: &[u8], language: Language) -> Outcome<Option<Node>> {
+        let all: Vec<_> = tokens(text, self.grammar.stop_words, language).take(TERMS_MAX + 1).collect();
+        self.count_terms(all.len())?;
+        // A pair has the character before it too.
+        let skipped = usize::from(all.get(1).is_some_and(|second| second.pair.is_some()));
+        let words: Vec<_> =
+            all.into_iter().skip(skipped).map(|token| token.pair.unwrap_or(token.word).into_owned()).collect();
         Ok((!words.is_empty()).then(|| Clause::Phrase(words, self.fields).into()))
     }
 
@@ -296,6 +303,13 @@ fn negate(node: Node) -> Node {
         Node { clause: Clause::Not(inner), .. } => *inner,
         node => Clause::Not(node.into()).into(),
     }
+}
+
+/// Whether an index has this word only in pieces, as Chinese text.
+fn is_split(word: &[u8], language: Language) -> bool {
+    language.is_chinese()
+        && !word.is_ascii()
+        && tokens(word, StopWords::NONE, language).any(|token| token.range.len() < word.len())
 }
 
 /// Joins two nodes into a union or an intersection. As in Redis, at most one side of the same kind is extended.
