@@ -257,6 +257,8 @@ impl Connection {
         self.session.renew_routes();
         if !Arc::ptr_eq(&self.replica, &self.session.replica) {
             self.replica = Rc::new(Arc::clone(&self.session.replica));
+            // A barrier says nothing about another replica.
+            self.exchange.barrier = Barrier::Pending;
         }
         let (replica, wall_ms) = (Rc::clone(&self.replica), self.io.node.control.time_ms());
         let (seed, forbids_stale) =
