@@ -402,6 +402,7 @@ pub const PARAMS: &[Param] = &[
          two values, and starts an election. Use the same values on all nodes.",
     )
     .fixed(),
+    replication::IN_FLIGHT_MAX,
     Param::new(
         "log-retention-seconds",
         DirectiveScope::Node,

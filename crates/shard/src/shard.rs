@@ -111,7 +111,7 @@ pub use summary::{KeyCounts, Summary, Usage};
 pub use transactions::LocalTransactions;
 pub(crate) use transactions::Queried;
 
-/// At most this many entries are in flight.
+/// At most this many entries are in flight, unless `raft-max-inflight-entries` allows more.
 pub(crate) const IN_FLIGHT_MAX: u32 = 4;
 /// With this many commands a batch does not wait for its I/O thread. Other cores commit it while that thread reads on.
 const PIPELINED_COMMANDS_MIN: usize = 256;

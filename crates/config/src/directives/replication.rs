@@ -25,6 +25,8 @@ pub struct ReplicationSettings {
     pub max_lag_seconds: u64,
     /// `replica-reads linearizable`.
     pub has_linearizable_reads: bool,
+    /// `raft-max-inflight-entries`.
+    pub in_flight_max: u32,
 }
 
 impl ReplicationSettings {
@@ -110,6 +112,15 @@ pub(crate) const REPLICA_READS: Param = Param::new(
     "stale",
     "With linearizable, a replica answers a read with every write that was acknowledged before it, or with -MASTERDOWN. \
      The read waits one round trip to the master.",
+);
+
+pub(crate) const IN_FLIGHT_MAX: Param = Param::new(
+    "raft-max-inflight-entries",
+    DirectiveScope::Node,
+    integer(4, 128, |s| s.replication.in_flight_max.into(), |s, v| s.replication.in_flight_max = v as u32),
+    "4",
+    "How many log entries of about 64 KiB a master sends before the first is committed. Raise it if the nodes are in \
+     different regions.",
 );
 
 pub(crate) const DISCONNECT: Param = Param::new(

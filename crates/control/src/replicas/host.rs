@@ -50,6 +50,10 @@ impl ReplicaHost for ControlPlane {
         (self.resources.record_data_bytes)(self.replicas().into_iter().map(bytes).sum());
     }
 
+    fn in_flight_max(&self) -> u32 {
+        self.config.current().replication.in_flight_max
+    }
+
     fn eviction_effort(&self) -> (u64, u64) {
         let settings = self.config.current();
         (settings.maxmemory_samples.into(), settings.maxmemory_eviction_tenacity.into())

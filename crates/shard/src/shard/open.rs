@@ -34,6 +34,8 @@ pub(super) struct PendingBatches {
     pub(super) steps: VecDeque<(Batch, bool)>,
     pub(super) tickets: VecDeque<Arc<OutstandingBatch>>,
     pub(super) in_flight: u32,
+    /// How many entries may be in flight on top of [`IN_FLIGHT_MAX`].
+    pub(super) extra_in_flight: u32,
     /// How many sealed batches are outstanding: they have no replies yet and are not held to be proposed again.
     pub(super) unanswered: u32,
     /// How many entries of this term are not yet rejected, applied or lost, even if their clients already got an error.
@@ -75,7 +77,7 @@ impl PendingBatches {
         if !self.held.is_empty() {
             return self.unanswered == 0 && self.undecided == 0;
         }
-        if (self.evictions.is_some() || !self.steps.is_empty()) && self.in_flight < IN_FLIGHT_MAX {
+        if (self.evictions.is_some() || !self.steps.is_empty()) && self.has_window() {
             return true;
         }
         if self.batch.needs_evaluation() {
@@ -84,7 +86,7 @@ impl PendingBatches {
         if self.batch.is_empty() && self.due_blocked.is_empty() {
             return false;
         }
-        self.in_flight == 0 && self.unanswered == 0 || self.in_flight < IN_FLIGHT_MAX && self.is_batch_large()
+        self.in_flight == 0 && self.unanswered == 0 || self.has_window() && self.is_batch_large()
     }
 
     /// Holds the batch that was to be sealed next, until these clients have answered a roll call.
@@ -92,6 +94,11 @@ impl PendingBatches {
         self.held.push_front(batch);
         self.awaits_roll_call = true;
         self.roll = clients;
+    }
+
+    /// Whether another entry may be in flight.
+    fn has_window(&self) -> bool {
+        self.in_flight < IN_FLIGHT_MAX + self.extra_in_flight
     }
 
     fn is_all_applied(&self) -> bool {
@@ -126,7 +133,7 @@ impl PendingBatches {
         if self.paused || !self.held.is_empty() {
             return None;
         }
-        if context.is_expiry_behind && !self.is_rejected && self.in_flight < IN_FLIGHT_MAX {
+        if context.is_expiry_behind && !self.is_rejected && self.has_window() {
             return Some(std::mem::take(&mut self.batch));
         }
         (context.tick && self.in_flight == 0).then(Batch::default)
@@ -138,7 +145,7 @@ impl PendingBatches {
         if self.paused || self.is_rejected {
             return None;
         }
-        if self.background_turns > 0 && self.in_flight < IN_FLIGHT_MAX {
+        if self.background_turns > 0 && self.has_window() {
             let step = || self.steps.pop_front_if(|(_, is_behind)| !*is_behind).map(|(step, _)| step);
             let background =
                 self.evictions.take().or_else(step).or_else(|| context.is_expiry_behind.then(Batch::default));

@@ -184,6 +184,11 @@ impl Batches {
         self.open.lock().is_alone = is_alone;
     }
 
+    /// Applies `raft-max-inflight-entries`.
+    pub(crate) fn set_in_flight_max(&self, count: u32) {
+        self.open.lock().extra_in_flight = count.saturating_sub(super::IN_FLIGHT_MAX);
+    }
+
     /// Lets rejected batches be sealed again. Called on the sealer's timer, so that a leader without a majority retries
     /// periodically instead of continuously.
     pub(crate) fn retry(&self) {
