@@ -3,6 +3,7 @@
 mod catch_up;
 mod change_feed;
 mod hash_field_ttls;
+mod leader_zone;
 mod linearizable_reads;
 mod members;
 pub(crate) mod replica_reads;

@@ -219,6 +219,8 @@ pub struct Settings {
     pub cluster_announce_human_nodename: String,
     /// The availability zone that the node is in; empty: none is named.
     pub availability_zone: String,
+    /// The availability zone in which the leaders should be; empty: any.
+    pub leader_zone: String,
     /// The version of Redis that the server reports.
     pub redis_version: String,
     /// The machine that the node runs on; empty: none is named.

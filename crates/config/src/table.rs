@@ -518,6 +518,7 @@ pub const PARAMS: &[Param] = &[
     .checked(node_name),
     observability::REDIS_VERSION,
     location::ZONE,
+    location::LEADER_ZONE,
     location::HOST,
     Param::new(
         "cluster-preferred-endpoint-type",

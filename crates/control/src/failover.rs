@@ -1,5 +1,6 @@
-//! What steers a failover besides Raft's election: the priorities of replicas, and Sentinels.
+//! What steers a failover besides Raft's election: the priorities of replicas, the zone for leaders, and Sentinels.
 
+mod leader_zone;
 pub(crate) mod profile;
 pub(crate) mod profile_exchange;
 pub(crate) mod promotion;

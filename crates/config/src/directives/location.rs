@@ -1,4 +1,4 @@
-//! The directives that name a node's location: its availability zone and its host.
+//! The directives that name a node's location: its availability zone and its host, and the zone for leaders.
 
 use crate::params::Param;
 use crate::table::text;
@@ -12,6 +12,15 @@ pub(crate) const ZONE: Param = text(
     |s, v| s.availability_zone = v,
     "The node's availability zone; empty for none. The voters of a shard are spread over zones, and clients can see \
      each node's zone.",
+)
+.checked(check_location);
+
+pub(crate) const LEADER_ZONE: Param = text(
+    "leader-zone",
+    |s| &s.leader_zone,
+    |s, v| s.leader_zone = v,
+    "The availability-zone in which the masters should be; empty for any. A master elsewhere hands over to a healthy \
+     replica in that zone. Use the same value on all nodes.",
 )
 .checked(check_location);
 

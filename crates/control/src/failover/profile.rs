@@ -25,11 +25,13 @@ impl Default for Profile {
     }
 }
 
-/// Whether a node would take writes after a failover. Only nodes with a `sentinel-port` ask for it.
+/// Whether a node would take writes after a failover. Only nodes with a `sentinel-port` or a `leader-zone` ask.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Candidacy {
     /// `min-replicas-to-write`.
     pub(crate) min_replicas: u64,
     /// The shards whose replicas on the node would lead only to hand over.
     pub(crate) unfit_groups: Vec<raft::GroupId>,
+    /// The shards that the node is ready to lead, if it is in its `leader-zone`.
+    pub(crate) preferred_groups: Vec<raft::GroupId>,
 }

@@ -12,6 +12,7 @@ use config::PEER_PORT_OFFSET;
 use raft::{Clock, Member, NodeId, PeerAddress, ReplicaId, Status};
 
 use crate::control_plane::ControlPlane;
+use crate::failover::leader_zone::LeaderZone;
 use crate::failover::profile::{DEFAULT_PRIORITY, Profile};
 use crate::failover::promotion::forget_ended_promotions;
 use crate::failover::tls_ports;
@@ -31,6 +32,7 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 /// Keeps the profiles of the other nodes up to date, for as long as the node lives.
 pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
     let mut unreachable = UnreachableLeader::default();
+    let mut leader_zone = LeaderZone::default();
     loop {
         let home = node.home();
         let before = home.status();
@@ -47,6 +49,7 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
         node.failover.profiles.record(round.collect(), &node.clock);
         forget_ended_promotions(&node);
         unreachable.maybe_hand_over(&node, profile_count).await;
+        leader_zone.maybe_hand_over(&node, &transport, ANSWER_WITHIN).await;
         let is_unclear = |leader: &Member| node.cluster().is_none() && !node.may_serve_in(leader, before.term);
         let is_urgent = is_memory_tight || before.leader.as_ref().is_some_and(is_unclear);
         let pause = if is_urgent { ASK_LEADER_EVERY } else { ASK_EVERY };

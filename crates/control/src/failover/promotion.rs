@@ -118,7 +118,7 @@ pub(crate) async fn transfer_by_priority(node: &ControlPlane, replica: &Replica)
 }
 
 /// Whether a member votes, may serve clients, and is neither about to lose its vote nor stopping.
-fn is_voting_candidate(node: &ControlPlane, replica: &Replica, status: &Status, member: &Member) -> bool {
+pub(super) fn is_voting_candidate(node: &ControlPlane, replica: &Replica, status: &Status, member: &Member) -> bool {
     let Some(group) = replica.group().map(Group::id) else { return false };
     let stays = |cluster: &Cluster| {
         let keeps_vote = |topology: Arc<topology::Topology>| {

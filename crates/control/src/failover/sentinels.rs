@@ -10,6 +10,7 @@ use raft::{GroupId, NodeId, ReplicaId};
 use topology::{Mark, ShardId, Standing};
 
 use crate::control_plane::ControlPlane;
+use crate::failover::leader_zone;
 use crate::failover::profile::Candidacy;
 use crate::failover::promotion::request_promotion;
 use crate::not_done::NotDone;
@@ -134,6 +135,7 @@ pub(crate) fn own_candidacy(control: &ControlPlane) -> Candidacy {
     Candidacy {
         min_replicas: control.config.current().replication.min_replicas().unwrap_or(0) as u64,
         unfit_groups: unfit.filter_map(|replica| Some(replica.group()?.id())).collect(),
+        preferred_groups: leader_zone::preferred_groups(control),
     }
 }
 

@@ -197,6 +197,9 @@ pub struct Candidacy {
     /// The shards whose replicas here would lead only to hand over.
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub unfit_groups: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    /// The shards that the node is ready to lead, if it is in its leader-zone.
+    #[prost(bytes = "vec", repeated, tag = "3")]
+    pub preferred_groups: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
 }
 /// The node leads another group at this client address.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

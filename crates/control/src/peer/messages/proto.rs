@@ -17,6 +17,10 @@ fn bytes_of(group: GroupId) -> Vec<u8> {
     group.0.to_be_bytes().to_vec()
 }
 
+fn ids_of(groups: Vec<Vec<u8>>) -> Option<Vec<GroupId>> {
+    groups.into_iter().map(id_of).collect()
+}
+
 fn id_of(group: Vec<u8>) -> Option<GroupId> {
     Some(GroupId(u128::from_be_bytes(group.try_into().ok()?)))
 }
@@ -106,9 +110,10 @@ impl Answer {
                     settings: settings.into_iter().map(setting).collect(),
                 })
             }
-            Self::Candidacy(Candidacy { min_replicas, unfit_groups }) => Kind::Candidacy(proto::Candidacy {
+            Self::Candidacy(Candidacy { min_replicas, unfit_groups, preferred_groups }) => Kind::Candidacy(proto::Candidacy {
                 min_replicas,
                 unfit_groups: unfit_groups.into_iter().map(bytes_of).collect(),
+                preferred_groups: preferred_groups.into_iter().map(bytes_of).collect(),
             }),
             Self::ReadPoint(ReadPoint { index, term, time_ms }) => {
                 Kind::ReadPoint(proto::ReadPoint { index, term, time_ms })
@@ -139,10 +144,11 @@ impl Answer {
                 let report = VoterReport { is_fit, unreached_count: unreached_count.try_into().ok()? };
                 Self::Health { capacity_bytes, data_bytes, report }
             }
-            Kind::Candidacy(proto::Candidacy { min_replicas, unfit_groups }) => {
-                let unfit_groups = unfit_groups.into_iter().map(id_of).collect::<Option<_>>()?;
-                Self::Candidacy(Candidacy { min_replicas, unfit_groups })
-            }
+            Kind::Candidacy(proto::Candidacy { min_replicas, unfit_groups, preferred_groups }) => Self::Candidacy(Candidacy {
+                min_replicas,
+                unfit_groups: ids_of(unfit_groups)?,
+                preferred_groups: ids_of(preferred_groups)?,
+            }),
             Kind::ReadPoint(proto::ReadPoint { index, term, time_ms }) => {
                 Self::ReadPoint(ReadPoint { index, term, time_ms })
             }

@@ -96,7 +96,7 @@ fn answers_come_back_as_they_were_and_cuts_are_noticed() {
         Answer::Refused("no".into()),
         Answer::Index(7),
         Answer::ReadPoint(shard::ReadPoint { index: 1, term: 2, time_ms: 3 }),
-        Answer::Candidacy(Candidacy { min_replicas: 1, unfit_groups: vec![GroupId(3)] }),
+        Answer::Candidacy(Candidacy { min_replicas: 1, unfit_groups: vec![GroupId(3)], preferred_groups: vec![GroupId(4)] }),
         Answer::MissedChanges {
             users: Some((4, b"user ann on\n".to_vec())),
             settings: vec![config::SharedValue { name: "timeout".into(), value: "5".into(), version: 6 }],

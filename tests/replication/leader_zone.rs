@@ -1,0 +1,37 @@
+//! `leader-zone`: the masters move to that zone, and return there after a failure.
+
+use crate::harness::nodes::Nodes;
+use crate::harness::trio::Trio;
+use crate::harness::{Value, wait_for};
+
+#[test]
+fn the_master_returns_to_its_zone_after_a_failure() {
+    let mut trio = Trio::start(&["--leader-zone", "home"]);
+    wait_for("three voters", || trio.all_vote().then_some(()));
+    let preferred = trio.others(trio.leader())[0];
+    assert_eq!(trio.nodes[preferred].client().run("CONFIG SET availability-zone home"), Value::ok());
+    wait_for("a master in the zone", || (trio.leader() == preferred).then_some(()));
+
+    trio.nodes[preferred].kill();
+    trio.write_somewhere(&trio.others(preferred), &[b"SET", b"key", b"1"]);
+    trio.nodes[preferred].restart();
+    assert_eq!(trio.nodes[preferred].client().run("CONFIG SET availability-zone home"), Value::ok());
+    wait_for("a master in the zone", || (trio.leader() == preferred).then_some(()));
+    assert_eq!(trio.nodes[preferred].client().run("GET key"), Value::bulk("1"));
+}
+
+#[test]
+fn only_a_visible_replica_becomes_the_master_of_a_shard() {
+    let nodes = Nodes::create_with(6, 1, &["leader-zone home"]);
+    nodes.await_whole();
+    let mut masters = nodes.masters(0);
+    let preferred = nodes.replica_of(masters[0]);
+    assert_eq!(nodes.client(preferred).run("CONFIG SET availability-zone home"), Value::ok());
+    masters[0] = preferred;
+    masters.sort_unstable();
+    wait_for("a master in the zone, and the others where they were", || {
+        let mut now = nodes.masters(0);
+        now.sort_unstable();
+        (now == masters).then_some(())
+    });
+}
