@@ -40,6 +40,7 @@ mod three_servers;
 mod tracking;
 mod transactions;
 mod workloads;
+mod zone_reads;
 
 use crate::cluster::proxy_only;
 use crate::harness::nodes::{FREE_PORT, Nodes};

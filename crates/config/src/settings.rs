@@ -66,6 +66,8 @@ pub struct Settings {
     pub proxy_split_commands: bool,
     /// `proxy-pipeline-order`.
     pub proxy_pipeline_order: PipelineOrder,
+    /// `proxy-reads own-zone`.
+    pub proxy_reads_in_zone: bool,
     /// Whether a connection is closed instead of getting an error that says that its shard is unavailable.
     pub disconnect_when_unavailable: bool,
     /// The client addresses at which a proxy-only node looks for its cluster; empty: this node holds data.

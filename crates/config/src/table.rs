@@ -87,6 +87,7 @@ pub const PARAMS: &[Param] = &[
     replication::PROXY_TIMEOUT,
     replication::PROXY_SPLIT_COMMANDS,
     replication::PROXY_PIPELINE_ORDER,
+    replication::PROXY_READS,
     replication::DISCONNECT,
     ports::PROXY_FOR,
     tls::PORT,

@@ -40,6 +40,7 @@ use crate::replicas::resources::ReplicaResources;
 use crate::single_shard::conflict::Rival;
 use crate::single_shard::state::{OpenPort, SingleShard};
 use crate::upgrade::formats::{FormatAgreement, Formats};
+use crate::zone_readers::table::ZoneReaders;
 
 /// The dependencies and options with which the control plane is created.
 pub struct ControlPlaneOptions {
@@ -94,6 +95,8 @@ pub struct ControlPlane {
     pub(crate) mode: Mode,
     pub(crate) network: Network,
     pub(crate) failover: FailoverState,
+    /// The replicas in this node's zone that can answer the reads of its proxy.
+    pub zone_readers: ZoneReaders,
     pub(crate) checks: LedChecks,
     pub(crate) propagation: PropagationState,
     pub(crate) quarantine: QuarantineState,
@@ -139,6 +142,7 @@ impl ControlPlane {
             home: RwLock::new(Arc::new(home)),
             mode,
             failover: FailoverState::default(),
+            zone_readers: ZoneReaders::new(options.id),
             checks: LedChecks::default(),
             propagation,
             quarantine: QuarantineState::new(options.notes),

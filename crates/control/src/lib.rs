@@ -13,6 +13,7 @@
 //! | `sole_voter` | supports a node whose data comes from a backup, or is the last copy of its shard |
 //! | `cluster` | holds the topology, the metadata group and the routes of a cluster |
 //! | `shard_map` | tells the proxy which shard has a slot, and which node leads that shard |
+//! | `zone_readers` | tells the proxy which followers in its zone can answer reads |
 //! | `proxy_only` | runs a node that is only a proxy, and serves such nodes on a member |
 //! | `reconciler` | brings a node of a cluster into the state that the topology specifies |
 //! | `migration` | handles clients' requests for slot migrations |
@@ -62,6 +63,7 @@ mod single_shard;
 mod sole_voter;
 mod start;
 mod upgrade;
+mod zone_readers;
 
 pub use check::{request_check, skipped_trial};
 pub use check_report::{CheckReport, Finding, Verdict};
@@ -133,3 +135,4 @@ pub use sole_voter::{LocalReplica, LocalReplicas, StoredCluster};
 pub use start::run;
 pub use upgrade::formats::Formats;
 pub use upgrade::negotiation::agree_on_formats;
+pub use zone_readers::table::ZoneReaders;

@@ -22,7 +22,7 @@ use crate::replicas::leadership::observe_status;
 use crate::single_shard::state::SingleShard;
 use crate::single_shard::{bootstrap, join};
 use crate::upgrade::negotiation;
-use crate::{reconciler, sole_voter};
+use crate::{reconciler, sole_voter, zone_readers};
 
 /// Runs the node with this transport, until it stops.
 pub fn run(
@@ -38,6 +38,7 @@ async fn run_node(node: &Arc<ControlPlane>, log_store: DynLogStore, transport: D
     let transport = PeerTransport::new(transport, addresses, Arc::clone(&node.network.formats.cut_off));
     node.network.set_transport(transport.clone());
     tasks::spawn(users_lease::keep_extending(Arc::clone(node)));
+    tasks::spawn(zone_readers::poll::watch(Arc::clone(node), transport.clone()));
     match &node.mode {
         Mode::Cluster(_) => {
             spawn_tasks_of_member(node, &log_store, &transport);

@@ -261,9 +261,8 @@ impl Connection {
             self.exchange.barrier = Barrier::Pending;
         }
         let (replica, wall_ms) = (Rc::clone(&self.replica), self.io.node.control.time_ms());
-        let (seed, forbids_stale) =
-            (self.session.context.next_seed(), self.settings.replication.has_linearizable_reads);
-        let mut reading = ReadAccess::new(&replica, wall_ms, seed, self.exchange.barrier, forbids_stale);
+        let seed = self.session.context.next_seed();
+        let mut reading = ReadAccess::new(&replica, wall_ms, seed, self.exchange.barrier, self.forbids_stale_reads());
         let mut fetched_until = 0;
         self.exchange.needs_limit = true;
         let next = loop {

@@ -97,9 +97,14 @@ impl Notifier {
             || self.has_classes.load(Ordering::Relaxed) && (has_remote_subscribers || self.has_subscribers())
     }
 
+    /// Whether `notify-keyspace-events` includes key misses.
+    pub(crate) fn reports_misses(&self) -> bool {
+        self.classes().contains(EventClass::KeyMiss)
+    }
+
     /// Whether any subscriber may get notifications about key misses.
     pub(crate) fn wants_misses(&self) -> bool {
-        self.classes().contains(EventClass::KeyMiss) && (self.has_subscribers() || self.miss_stream().is_some())
+        self.reports_misses() && (self.has_subscribers() || self.miss_stream().is_some())
     }
 
     /// Whether any subscriber may get the events of this node's replicas.

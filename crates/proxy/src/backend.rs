@@ -11,8 +11,8 @@
 //!                                        BackendPipe -> backend connection -> replica that leads
 //! ```
 //!
-//! The backend refuses a request if its node does not lead the shard. It also recovers the stored replies of a request
-//! whose outcome the proxy does not know (`backend/leader.rs`).
+//! The backend refuses a request if its node does not lead the shard, unless the request is for a follower. It also
+//! recovers the stored replies of a request whose outcome the proxy does not know (`backend/leader.rs`).
 //!
 //! The backend drops a connection if the proxy node ends it or stops waiting for the answer. A blocked command of a
 //! dropped connection no longer pops an element.
@@ -171,11 +171,13 @@ impl Backend {
 
     async fn run(&self, from: NodeId, run: Run) -> Bytes {
         let (key, refused) = ((from, run.number), Progress::refused(run.client_context.request.wants_markers));
-        let Some(leader) = self.leader(run.client_context.shard) else { return refused.with(b"") };
-        if let Some(refusal) = leader.refusal(&run) {
+        let refusal = match self.leader(run.client_context.shard) {
+            Some(leader) => leader.refusal(&run),
+            None => (!run.client_context.request.is_for_follower).then(|| refused.with(b"")),
+        };
+        if let Some(refusal) = refusal {
             return refusal;
         }
-        drop(leader);
         let (mut backend_pipe, busy) = match self.take(key) {
             Some(taken) => taken,
             None if run.must_exist => return refused.with(b""),

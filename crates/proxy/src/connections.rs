@@ -23,6 +23,8 @@ pub struct BackendLinks {
     pub(crate) client: u64,
     /// The shards that the client has used, each with its connection unless that has ended.
     used: BTreeMap<ShardId, Option<BackendLink>>,
+    /// The connections to followers, which exist beside those to the leaders.
+    followers: Option<Box<Self>>,
     /// For each shard: the last group in which the client has written there, since its last WAIT.
     pub(crate) group_commits: BTreeMap<ShardId, TransactionId>,
     /// The client's WATCH.
@@ -43,12 +45,29 @@ impl BackendLinks {
     /// Creates the set for a client. No connection is opened yet.
     pub fn new(node: &Arc<ProxyNode>, client: u64) -> Self {
         let (used, spanning_scripts) = (BTreeMap::new(), SpanningScripts::default());
-        Self { node: Arc::clone(node), client, used, group_commits: BTreeMap::new(), watch: None, spanning_scripts }
+        Self {
+            node: Arc::clone(node),
+            client,
+            used,
+            followers: None,
+            group_commits: BTreeMap::new(),
+            watch: None,
+            spanning_scripts,
+        }
     }
 
     /// Creates a second set of connections for the same client.
     pub(crate) fn sibling(&self) -> Self {
         Self::new(&self.node, self.client)
+    }
+
+    /// The client's connections to followers, or else those to leaders.
+    pub(crate) fn to(&mut self, followers: bool) -> &mut Self {
+        if !followers {
+            return self;
+        }
+        let (node, client) = (&self.node, self.client);
+        self.followers.get_or_insert_with(|| Box::new(Self::new(node, client)))
     }
 
     /// The backend connection for `shard`, if there is one on `node`.

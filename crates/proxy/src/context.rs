@@ -40,6 +40,8 @@ pub struct RequestContext {
     pub(crate) lifetime_ms: Option<u32>,
     /// How many commands come before the last one that may write.
     pub commands_before_last_write: u32,
+    /// The commands only read, and a follower may answer them after a read point.
+    pub is_for_follower: bool,
     /// For a transaction: the keys that the client watches.
     pub watched: Vec<Precondition>,
 }

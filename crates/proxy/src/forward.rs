@@ -14,12 +14,13 @@
 //! The commands for one shard keep their order: once a command has not run, no later command of its request runs. A
 //! transaction across shards is a round of its own, after all earlier commands. A script may turn out to be one, so the
 //! later commands for other shards wait for it. MULTI shares a round only with commands for its own shard.
-//! [`order`] decides which other commands wait for a later round.
+//! [`order`] decides which other commands wait for a later round. [`zone_reads`] sends some requests to followers.
 
 mod coordinate;
 mod grouping;
 mod order;
 mod query;
+mod zone_reads;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -84,6 +85,8 @@ pub struct Forwarder {
     pub timeout: Duration,
     /// The value of `proxy-pipeline-order`.
     pub order: PipelineOrder,
+    /// Reads may go to a follower in this node's zone.
+    pub reads_in_zone: bool,
     /// An earlier batch of the client's pipeline has failed, so this one does not wait for a leader again.
     pub has_waited: bool,
     /// A command has got an error of the proxy, and not the reply of a leader.
@@ -103,7 +106,9 @@ pub struct Forwarder {
 /// The command parts that go to one shard in a round.
 struct ShardParts {
     shard: ShardId,
-    leader: NodeId,
+    /// The node that gets them: the shard's leader, unless `is_for_follower`.
+    node: NodeId,
+    is_for_follower: bool,
     /// Each pair holds the command's index in the `ForwardQueue`, and the part's index in that command's plan.
     parts: Vec<(usize, usize)>,
 }
@@ -283,7 +288,8 @@ impl Forwarder {
         let bytes_left = self.reply_bytes_max.unwrap_or(usize::MAX).saturating_sub(self.forward_queue.reply_bytes());
         let allowance = ReplyAllowance::new(&node, bytes_left);
         let mut running: Vec<LocalFuture<'_, (ShardParts, Outcome)>> = Vec::new();
-        for parts in self.parts_by_shard(&mut round) {
+        for mut parts in self.parts_by_shard(&mut round) {
+            self.maybe_choose_follower(&mut parts);
             if let Some(call) = self.call(&node, &parts, patience) {
                 let call = ShardCall { allowance: Some(&allowance), ..call };
                 running.push(Box::pin(async move { (parts, call.run().await) }));
@@ -292,7 +298,10 @@ impl Forwarder {
         while !running.is_empty() {
             let (parts, outcome) = tasks::next(&mut running).await;
             round.has_sent |= outcome.end != End::Resend;
-            self.store_outcome(&parts, &outcome, &mut round);
+            match parts.is_for_follower {
+                true => self.store_follower_outcome(&parts, &outcome, &mut round),
+                false => self.store_outcome(&parts, &outcome, &mut round),
+            }
         }
         self.has_dropped_reply |= allowance.is_used_up();
         round
@@ -328,7 +337,14 @@ impl Forwarder {
             }
             for (at, part) in item.plan.parts.iter().enumerate().filter(|(at, _)| item.replies[*at].is_none()) {
                 let shard = shard_of(part);
-                let begin = |shard| control.leader_of(shard).map(|leader| ShardParts { shard, leader, parts: vec![] });
+                let begin = |shard| {
+                    control.leader_of(shard).map(|node| ShardParts {
+                        shard,
+                        node,
+                        is_for_follower: false,
+                        parts: vec![],
+                    })
+                };
                 match shard.and_then(|shard| groups.entry(shard).or_insert_with(|| begin(shard)).as_mut()) {
                     Some(group) => group.parts.push((position, at)),
                     None => round.not_run(b""),
@@ -343,9 +359,10 @@ impl Forwarder {
 
     /// Builds the request for these parts. Returns `None`, and stores the reply, for a transaction that cannot be sent.
     fn call<'a>(&mut self, node: &'a ProxyNode, parts: &ShardParts, patience: &'a Patience) -> Option<ShardCall<'a>> {
-        let ShardParts { shard, leader, .. } = *parts;
-        let dialect = node.request_ids.dialect(shard, leader);
+        let ShardParts { shard, node: leader, is_for_follower, .. } = *parts;
+        let dialect = if is_for_follower { Dialect::Markers } else { node.request_ids.dialect(shard, leader) };
         let mut client_context = ClientContext { shard, ..self.client_context.clone() };
+        client_context.request.is_for_follower = is_for_follower;
         let (mut must_exist, first) = (false, &mut self.forward_queue.items[parts.parts[0].0]);
         if let Some(transaction) = &first.transaction {
             let watch = transaction.watch.as_ref();
@@ -372,15 +389,14 @@ impl Forwarder {
             replies += plan.parts[at].replies;
             commands.extend_from_slice(&plan.parts[at].raw);
         }
-        let (number, address) = (self.links.link(shard, leader).number, self.client.address().to_owned());
         let run = Run {
-            number,
+            number: self.links.to(is_for_follower).link(shard, leader).number,
             client_context,
             must_exist,
             knows_writers: true,
             replies,
             wait_ms: 0,
-            address,
+            address: self.client.address().to_owned(),
             commands: commands.freeze(),
         };
         let [_, writes, has_unstored_effect] = effects;
@@ -452,7 +468,7 @@ impl Forwarder {
                 }
                 Some(Marker::Watched(keys)) => Some(add_watched(&mut self.links, parts.shard, keys)),
             };
-            if parts.leader.0 == self.node.control.id().0 && marker.is_none() {
+            if parts.node.0 == self.node.control.id().0 && marker.is_none() {
                 item.has_counted_errors |=
                     item.transaction.is_some() || item.replies[at].as_deref().is_some_and(is_error);
             }
@@ -474,7 +490,7 @@ impl Forwarder {
             self.forward_queue.coordinate_scripts(&self.links.spanning_scripts);
         }
         if !matches!(outcome.end, End::Done | End::Resend) {
-            self.links.end(parts.shard);
+            self.links.to(parts.is_for_follower).end(parts.shard);
         }
     }
 

@@ -11,7 +11,7 @@
 //!           u8 5 RECOVER   shard | request id | u32 wait (ms)
 //!           u8 6 RELEASE   shard | request id ...
 //! flags     1 RESP3, 2 CLIENT NO-TOUCH, 4 only if the connection exists already, 8 there is a request id,
-//!           16 the sender knows writers in a change stream
+//!           16 the sender knows writers in a change stream, 32 a follower may answer (earlier versions refuse there)
 //! watched   u16 count, each: u8 database | u8 1 if present | u64 revision | u32 length, key
 //! answer    u8 state | content
 //! ```
@@ -39,6 +39,7 @@ const NO_TOUCH: u8 = 2;
 const MUST_EXIST: u8 = 4;
 const HAS_ID: u8 = 8;
 const KNOWS_WRITERS: u8 = 16;
+const FOR_FOLLOWER: u8 = 32;
 
 /// A request to run a proxy client's commands on a backend connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -156,6 +157,7 @@ impl Run {
             (*must_exist, MUST_EXIST),
             (request.id.is_some(), HAS_ID),
             (*knows_writers, KNOWS_WRITERS),
+            (request.is_for_follower, FOR_FOLLOWER),
         ];
         out.put_u8(flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum());
         out.put_u8(client_context.database);
@@ -185,7 +187,8 @@ impl Run {
         let (replies, wait_ms) = (bytes.try_get_u32().ok()?, bytes.try_get_u32().ok()?);
         let user = take_text(&mut bytes)?.to_vec();
         let address = String::from_utf8(take_text(&mut bytes)?.to_vec()).ok()?;
-        let mut request = RequestContext { wants_markers, ..RequestContext::default() };
+        let mut request =
+            RequestContext { wants_markers, is_for_follower: has(FOR_FOLLOWER), ..RequestContext::default() };
         if wants_markers {
             if has(HAS_ID) {
                 (request.id, request.lifetime_ms) = (Some(take_id(&mut bytes)?), Some(bytes.try_get_u32().ok()?));
@@ -329,6 +332,7 @@ mod tests {
         let id = RequestId { session: shard::SessionId { proxy: 1, number: 2 }, sequence: 3, deadline_ms: 4 };
         let mut with_id = run.clone();
         with_id.client_context.request = RequestContext {
+            is_for_follower: true,
             wants_markers: true,
             id: Some(id),
             lifetime_ms: Some(5),

@@ -1,6 +1,7 @@
 //! What the proxy clients of one node share.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use config::Config;
 use control::ControlPlane;
@@ -33,6 +34,10 @@ pub struct ProxyNode {
     pub transactions: TransactionState,
     /// The scripts that it runs across shards.
     pub scripts: RunningScripts,
+    /// How many reads the followers in this node's zone have answered.
+    pub zone_reads: AtomicU64,
+    /// How many requests to those followers have failed, and gone to the leader.
+    pub zone_read_fallbacks: AtomicU64,
 }
 
 impl ProxyNode {
@@ -55,6 +60,8 @@ impl ProxyNode {
             request_ids: RequestIds::new(control),
             transactions: TransactionState::default(),
             scripts: RunningScripts::default(),
+            zone_reads: AtomicU64::new(0),
+            zone_read_fallbacks: AtomicU64::new(0),
         }
     }
 

@@ -10,7 +10,7 @@ use raft::TransportError;
 use resp::ReplyEnds;
 use shard::{Marker, RequestId, Transit, TransitClaim, UnblockReason};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use topology::NodeId;
 
 use crate::compat;
@@ -30,6 +30,8 @@ const NETWORK_ALLOWANCE: Duration = Duration::from_secs(3);
 const ALLOWANCE_PER_MIB: Duration = Duration::from_millis(100);
 /// A request starts to watch for a new leader after this time. Most requests have ended by then.
 const WATCH_LEADER_AFTER: Duration = Duration::from_millis(50);
+/// Reads go to the leader if a follower has not answered them within this time.
+const FOLLOWER_ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 /// CLIENT UNBLOCK may reach the backend before the command has blocked there, so the proxy repeats it after this time.
 const UNBLOCK_AGAIN_AFTER: Duration = Duration::from_millis(10);
 
@@ -103,6 +105,7 @@ pub(crate) struct ShardCall<'a> {
     pub(crate) node: &'a ProxyNode,
     /// The id of the proxy client.
     pub(crate) client: u64,
+    /// The node that gets the request. Only a request for a follower goes to another node than the leader.
     pub(crate) leader: NodeId,
     pub(crate) dialect: Dialect,
     pub(crate) run: Run,
@@ -145,6 +148,10 @@ impl ReplyAllowance {
 impl ShardCall<'_> {
     /// Sends the request, and waits until its outcome is known or the client's patience ends.
     pub(crate) async fn run(self) -> Outcome {
+        if self.run.client_context.request.is_for_follower {
+            let outcome = timeout(FOLLOWER_ANSWERS_WITHIN, Box::pin(self.run_as(None))).await;
+            return outcome.unwrap_or_else(|_| Outcome::without_replies(End::Unknown));
+        }
         let (shard, ids) = (self.run.client_context.shard, &self.node.request_ids);
         let has_id = self.writes && self.dialect == Dialect::RequestIds;
         let mut lease = has_id.then(|| ids.lease(shard, self.patience.timeout()));
@@ -180,7 +187,9 @@ impl ShardCall<'_> {
         });
         tokio::pin!(unblocking);
         // Without an id, the old leader's answer is the only way to learn the outcome of a write.
-        let may_leave = !self.has_unstored_effect && (id.is_some() || !self.writes);
+        let may_leave = !self.has_unstored_effect
+            && (id.is_some() || !self.writes)
+            && !self.run.client_context.request.is_for_follower;
         let mut extra = ALLOWANCE_PER_MIB * u32::try_from(self.run.commands.len() >> 20).unwrap_or(u32::MAX);
         if self.pops {
             self.stop_if_gone().await;

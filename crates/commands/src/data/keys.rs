@@ -61,8 +61,8 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::node ("MIGRATE",         AtLeast(6), NodeCommand::Migrate,              "Moves keys to another server, or copies them there.").with_keys(MIGRATED).flags(Flags::WRITES.with(Flags::DANGEROUS)).uses(&[KeySpecFlags::TAKE, KeySpecFlags::TAKE.with(KeySpecFlags::INCOMPLETE)]).tips(&["nondeterministic_output"]),
     Spec::container("OBJECT", "About how values are kept."),
     Spec::read ("OBJECT|ENCODING", Exactly(3), Keys::One(2), object::encoding,    "Returns how a value is kept.").uses(&[KeySpecFlags::INSPECT]).tips(&["nondeterministic_output"]),
-    Spec::read ("OBJECT|FREQ",     Exactly(3), Keys::One(2), object::freq,        "Returns how often a key was accessed.").uses(&[KeySpecFlags::INSPECT]).tips(&["nondeterministic_output"]),
-    Spec::read ("OBJECT|IDLETIME", Exactly(3), Keys::One(2), object::idletime,    "Returns the seconds since the last access.").uses(&[KeySpecFlags::INSPECT]).tips(&["nondeterministic_output"]),
+    Spec::read ("OBJECT|FREQ",     Exactly(3), Keys::One(2), object::freq,        "Returns how often a key was accessed.").uses(&[KeySpecFlags::INSPECT]).flags(Flags::SHOWS_ACCESS).tips(&["nondeterministic_output"]),
+    Spec::read ("OBJECT|IDLETIME", Exactly(3), Keys::One(2), object::idletime,    "Returns the seconds since the last access.").uses(&[KeySpecFlags::INSPECT]).flags(Flags::SHOWS_ACCESS).tips(&["nondeterministic_output"]),
     Spec::read ("OBJECT|REFCOUNT", Exactly(3), Keys::One(2), object::refcount,    "Returns the number of references to a value: 1.").uses(&[KeySpecFlags::INSPECT]).tips(&["nondeterministic_output"]),
     Spec::read ("OBJECT|HELP",     Exactly(2), Keys::None,   object::help,        "Lists the subcommands.").flags(Flags::LOADING.with(Flags::STALE)),
 ];

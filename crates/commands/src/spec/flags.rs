@@ -88,6 +88,8 @@ impl Flags {
     pub(crate) const POPS_COUNT: Self = Self(1 << 38);
     /// A read that the node runs as a change of the search indexes if it gives a setting another value.
     pub const INDEX_SETTING: Self = Self(1 << 39);
+    /// Shows when or how often its key was accessed, which each replica records for itself.
+    pub const SHOWS_ACCESS: Self = Self(1 << 40);
 
     /// Whether all of these flags are set.
     pub const fn contains(self, flags: Self) -> bool {

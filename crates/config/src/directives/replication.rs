@@ -101,6 +101,19 @@ pub(crate) const PROXY_PIPELINE_ORDER: Param = Param::new(
     "Which commands of a pipeline on proxy-port wait for earlier ones on other shards: none, those that may wake another client, or all.",
 );
 
+pub(crate) const PROXY_READS: Param = Param::new(
+    "proxy-reads",
+    DirectiveScope::Node,
+    ParamKind::Choice {
+        words: &["leader", "own-zone"],
+        get: |s| s.proxy_reads_in_zone.into(),
+        set: |s, v| s.proxy_reads_in_zone = v == 1,
+    },
+    "leader",
+    "With own-zone, the proxy reads keys on a replica in its availability-zone if the master is in another one. The \
+     reads still see every acknowledged write.",
+);
+
 pub(crate) const REPLICA_READS: Param = Param::new(
     "replica-reads",
     DirectiveScope::Node,

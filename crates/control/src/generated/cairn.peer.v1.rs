@@ -5,7 +5,7 @@
 /// "You" is the receiving node. A group's id has 16 bytes, the most significant first.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Request {
-    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub kind: ::core::option::Option<request::Kind>,
 }
 /// Nested message and enum types in `Request`.
@@ -36,12 +36,15 @@ pub mod request {
         /// What must my replica apply before it answers the reads that it has received?
         #[prost(message, tag = "8")]
         ReadPoint(super::ReadPointRequest),
+        /// In which zone are you, and for which shards can you answer linearizable reads?
+        #[prost(message, tag = "9")]
+        ReadableShards(super::Empty),
     }
 }
 /// The answer to a Request, unless it is a refusal or a number: those have the encoding of version 0.3.0.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Answer {
-    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub kind: ::core::option::Option<answer::Kind>,
 }
 /// Nested message and enum types in `Answer`.
@@ -71,6 +74,8 @@ pub mod answer {
         Candidacy(super::Candidacy),
         #[prost(message, tag = "10")]
         ReadPoint(super::ReadPoint),
+        #[prost(message, tag = "11")]
+        ReadableShards(super::ReadableShards),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -188,6 +193,14 @@ pub struct ReadPoint {
     /// The leader's time, in ms since 1970.
     #[prost(uint64, tag = "3")]
     pub time_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadableShards {
+    /// The value of availability-zone.
+    #[prost(string, tag = "1")]
+    pub zone: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Candidacy {

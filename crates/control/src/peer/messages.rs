@@ -125,6 +125,8 @@ pub(crate) enum Request {
     FreeMemory,
     /// Would you take writes after a failover? Nodes up to version 0.3.0 refuse the request.
     Candidacy,
+    /// In which zone are you, and for which shards can you answer reads? Nodes up to version 0.3.0 refuse the request.
+    ReadableShards,
     /// What must my replica apply before it answers reads? Nodes up to version 0.3.0 refuse the request.
     ReadPoint { group: GroupId, replica: ReplicaId, advances_clock: bool },
     /// I am in this group at this client address, and one of its members was at your address. Do you lead another
@@ -185,6 +187,8 @@ pub(crate) enum Answer {
     Acknowledged(Option<LogId>),
     /// For [`Request::Candidacy`].
     Candidacy(Candidacy),
+    /// For [`Request::ReadableShards`].
+    ReadableShards { zone: String, groups: Vec<GroupId> },
     /// For [`Request::ReadPoint`].
     ReadPoint(shard::ReadPoint),
     /// For [`Request::Profile`].

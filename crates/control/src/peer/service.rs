@@ -36,6 +36,7 @@ use crate::replicas::health;
 use crate::single_shard::voter_set::chooses_voters;
 use crate::single_shard::{join, second_master};
 use crate::upgrade::negotiation;
+use crate::zone_readers;
 
 /// Answers the requests of other nodes. Cheap to clone; lives on the raft thread.
 pub struct Peers {
@@ -126,6 +127,7 @@ impl PeerService for Peers {
                 Some(Request::ReadPoint { group, replica, advances_clock }) => {
                     Work::Boxed(Box::pin(read_point(Arc::clone(&self.node), group, replica, advances_clock)))
                 }
+                Some(Request::ReadableShards) => Work::Boxed(zone_readers::poll::answer(Arc::clone(&self.node))),
                 Some(Request::Store { group, index }) => Work::Store(Arc::clone(&self.node), group, index),
                 Some(Request::ReplicaLog { group, replica }) => {
                     Work::ReplicaLog(Arc::clone(&self.node), group, replica)
@@ -237,6 +239,7 @@ impl Peers {
             Some(
                 Request::ReadIndex(_)
                 | Request::ReadPoint { .. }
+                | Request::ReadableShards
                 | Request::Store { .. }
                 | Request::ReplicaLog { .. }
                 | Request::Truncated { .. }

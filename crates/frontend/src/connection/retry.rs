@@ -49,6 +49,12 @@ enum Confirmed {
 }
 
 impl Connection {
+    /// Whether a follower needs a read point for this connection's reads.
+    #[inline]
+    pub(super) fn forbids_stale_reads(&self) -> bool {
+        self.settings.replication.has_linearizable_reads || self.session.proxy.is_for_follower()
+    }
+
     /// Passes a read barrier. A leader without a lease confirms its leadership with its group. A follower that led
     /// until recently asks the leader for a read index. Any other follower only catches up with its own log. In a
     /// cluster, a read whose replica loses the leadership meanwhile is routed again instead of being refused.
@@ -60,10 +66,12 @@ impl Connection {
                 false => self.exchange.denied = Some(shard::DIFFERS),
             };
         }
-        let forbids_stale = self.settings.replication.has_linearizable_reads;
+        let forbids_stale = self.forbids_stale_reads();
         if forbids_stale && replica.shard.applied.import.is_importing.load(Ordering::Relaxed) {
-            self.exchange.denied = Some(FOLLOWS_REDIS);
-            return;
+            return match self.session.proxy.is_for_follower() {
+                true => self.session.proxy.stop_request(),
+                false => self.exchange.denied = Some(FOLLOWS_REDIS),
+            };
         }
         if forbids_stale && !replica.leads() {
             return self.reach_read_point(false).await;
@@ -112,7 +120,7 @@ impl Connection {
         }
     }
 
-    /// With `replica-reads linearizable`: waits until this follower has every acknowledged write, or leads.
+    /// Waits until this follower has every acknowledged write, or leads.
     pub(super) async fn reach_read_point(&mut self, advances_clock: bool) {
         let (replica, control) = (&self.session.replica, &self.io.node.control);
         let reaching = async {

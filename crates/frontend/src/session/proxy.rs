@@ -289,6 +289,10 @@ impl Session {
             is_resent: false,
             timeout: Duration::from_millis(settings.proxy_timeout_ms),
             order: settings.proxy_pipeline_order,
+            // Only the leader orders the replies of a tracking client and its invalidations.
+            reads_in_zone: settings.proxy_reads_in_zone
+                && !settings.availability_zone.is_empty()
+                && !self.tracking.is_on(),
             has_waited: self.proxy.has_waited,
             has_failed: false,
             reply_bytes_max: None,

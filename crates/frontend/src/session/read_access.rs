@@ -24,7 +24,7 @@ pub(crate) struct ReadAccess<'a> {
     /// Whether this replica may answer reads; `None` until the first read decides it.
     right: Option<ReadRight>,
     barrier: Barrier,
-    /// `replica-reads linearizable`.
+    /// `replica-reads linearizable`, or a proxy's request for a follower.
     forbids_stale: bool,
     guard: Option<RwLockReadGuard<'a, Data>>,
     reads: u32,

@@ -74,6 +74,7 @@ impl Request {
             | Self::FreeMemory
             | Self::Candidacy
             | Self::ReadPoint { .. }
+            | Self::ReadableShards
             | Self::SecondMaster { .. }
             | Self::Membership { .. }
             | Self::MissedChanges { .. }
@@ -172,6 +173,7 @@ impl Answer {
             Self::Health { .. }
             | Self::Candidacy(_)
             | Self::ReadPoint(_)
+            | Self::ReadableShards { .. }
             | Self::Check(_)
             | Self::SecondMaster { .. }
             | Self::MissedChanges { .. } => out.with_bytes(PROTO, &self.to_proto()),

@@ -32,6 +32,7 @@ impl Request {
             Self::Health(group) => Kind::Health(bytes_of(group)),
             Self::FreeMemory => Kind::FreeMemory(Empty {}),
             Self::Candidacy => Kind::Candidacy(Empty {}),
+            Self::ReadableShards => Kind::ReadableShards(Empty {}),
             Self::ReadPoint { group, replica, advances_clock } => {
                 Kind::ReadPoint(proto::ReadPointRequest { group: bytes_of(group), replica: replica.0, advances_clock })
             }
@@ -65,6 +66,7 @@ impl Request {
             Kind::Health(group) => Self::Health(id_of(group)?),
             Kind::FreeMemory(_) => Self::FreeMemory,
             Kind::Candidacy(_) => Self::Candidacy,
+            Kind::ReadableShards(_) => Self::ReadableShards,
             Kind::ReadPoint(proto::ReadPointRequest { group, replica, advances_clock }) => {
                 Self::ReadPoint { group: id_of(group)?, replica: raft::ReplicaId(replica), advances_clock }
             }
@@ -110,11 +112,16 @@ impl Answer {
                     settings: settings.into_iter().map(setting).collect(),
                 })
             }
-            Self::Candidacy(Candidacy { min_replicas, unfit_groups, preferred_groups }) => Kind::Candidacy(proto::Candidacy {
-                min_replicas,
-                unfit_groups: unfit_groups.into_iter().map(bytes_of).collect(),
-                preferred_groups: preferred_groups.into_iter().map(bytes_of).collect(),
-            }),
+            Self::Candidacy(Candidacy { min_replicas, unfit_groups, preferred_groups }) => {
+                Kind::Candidacy(proto::Candidacy {
+                    min_replicas,
+                    unfit_groups: unfit_groups.into_iter().map(bytes_of).collect(),
+                    preferred_groups: preferred_groups.into_iter().map(bytes_of).collect(),
+                })
+            }
+            Self::ReadableShards { zone, groups } => {
+                Kind::ReadableShards(proto::ReadableShards { zone, groups: groups.into_iter().map(bytes_of).collect() })
+            }
             Self::ReadPoint(ReadPoint { index, term, time_ms }) => {
                 Kind::ReadPoint(proto::ReadPoint { index, term, time_ms })
             }
@@ -144,11 +151,16 @@ impl Answer {
                 let report = VoterReport { is_fit, unreached_count: unreached_count.try_into().ok()? };
                 Self::Health { capacity_bytes, data_bytes, report }
             }
-            Kind::Candidacy(proto::Candidacy { min_replicas, unfit_groups, preferred_groups }) => Self::Candidacy(Candidacy {
-                min_replicas,
-                unfit_groups: ids_of(unfit_groups)?,
-                preferred_groups: ids_of(preferred_groups)?,
-            }),
+            Kind::Candidacy(proto::Candidacy { min_replicas, unfit_groups, preferred_groups }) => {
+                Self::Candidacy(Candidacy {
+                    min_replicas,
+                    unfit_groups: ids_of(unfit_groups)?,
+                    preferred_groups: ids_of(preferred_groups)?,
+                })
+            }
+            Kind::ReadableShards(proto::ReadableShards { zone, groups }) => {
+                Self::ReadableShards { zone, groups: ids_of(groups)? }
+            }
             Kind::ReadPoint(proto::ReadPoint { index, term, time_ms }) => {
                 Self::ReadPoint(ReadPoint { index, term, time_ms })
             }

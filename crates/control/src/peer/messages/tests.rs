@@ -58,6 +58,7 @@ fn requests_come_back_as_they_were_and_cuts_are_noticed() {
         Request::Health(GroupId(4)),
         Request::FreeMemory,
         Request::Candidacy,
+        Request::ReadableShards,
         Request::ReadPoint { group: GroupId(1), replica: ReplicaId(2), advances_clock: true },
         Request::MissedChanges { group: GroupId(3), users_version: 4 },
         Request::SecondMaster { group: GroupId(4), sender: "10.0.0.1:6379".to_owned(), leads: true },
@@ -95,8 +96,13 @@ fn answers_come_back_as_they_were_and_cuts_are_noticed() {
         Answer::Profile(Profile { priority: 7, is_announced: false, host: "a".into(), port: 8, serving_term: 9 }),
         Answer::Refused("no".into()),
         Answer::Index(7),
+        Answer::ReadableShards { zone: "a".to_owned(), groups: vec![GroupId(2)] },
         Answer::ReadPoint(shard::ReadPoint { index: 1, term: 2, time_ms: 3 }),
-        Answer::Candidacy(Candidacy { min_replicas: 1, unfit_groups: vec![GroupId(3)], preferred_groups: vec![GroupId(4)] }),
+        Answer::Candidacy(Candidacy {
+            min_replicas: 1,
+            unfit_groups: vec![GroupId(3)],
+            preferred_groups: vec![GroupId(4)],
+        }),
         Answer::MissedChanges {
             users: Some((4, b"user ann on\n".to_vec())),
             settings: vec![config::SharedValue { name: "timeout".into(), value: "5".into(), version: 6 }],

@@ -132,6 +132,16 @@ const PROXY: &[Metric] = &[
         "Commands that this node's proxy answered with UNCERTAIN.",
         Always(|node| load(&node.proxy.request_ids.uncertain)),
     ),
+    counter(
+        "cairn_proxy_zone_reads_total",
+        "Reads of this node's proxy that a replica in its zone answered.",
+        Always(|node| load(&node.proxy.zone_reads)),
+    ),
+    counter(
+        "cairn_proxy_zone_read_fallbacks_total",
+        "Requests that such a replica did not answer, and that went to the master.",
+        Always(|node| load(&node.proxy.zone_read_fallbacks)),
+    ),
 ];
 
 const MEMORY: &[Metric] = &[

@@ -72,6 +72,8 @@ pub(super) fn proxy(node: &Service, lines: &mut Lines) {
     lines.add("proxy_stored_reply_bytes", reply_bytes);
     lines.add("proxy_recovered_requests", node.proxy.request_ids.recovered.load(Ordering::Relaxed));
     lines.add("proxy_uncertain_replies", node.proxy.request_ids.uncertain.load(Ordering::Relaxed));
+    lines.add("proxy_zone_reads", node.proxy.zone_reads.load(Ordering::Relaxed));
+    lines.add("proxy_zone_read_fallbacks", node.proxy.zone_read_fallbacks.load(Ordering::Relaxed));
     let (locks, oldest) = node.transaction_locks();
     lines.add("proxy_transactions", node.proxy.transactions.completed.load(Ordering::Relaxed));
     lines.add("proxy_transaction_conflicts", node.proxy.transactions.conflicts.load(Ordering::Relaxed));

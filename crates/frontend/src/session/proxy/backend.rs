@@ -39,6 +39,8 @@ pub(crate) struct BackendSession {
     stop: Option<Marker<'static>>,
     /// The proxy understands all markers.
     wants_markers: bool,
+    /// The request only reads, and may run on a follower.
+    is_for_follower: bool,
     /// How many commands will still come before the request's last write.
     commands_before_last_write: u32,
     /// The size of the replies so far.
@@ -89,6 +91,11 @@ impl ProxyState {
         self.backend_session.as_ref().is_some_and(|backend| backend.wants_markers)
     }
 
+    /// Whether this is a backend session whose reads may run on a follower, and must be linearizable there.
+    pub(crate) fn is_for_follower(&self) -> bool {
+        self.backend_session.as_ref().is_some_and(|backend| backend.is_for_follower)
+    }
+
     /// Whether this is a backend session whose proxy runs a script across shards if it needs another shard.
     pub(crate) fn may_coordinate(&self, node: &Service) -> bool {
         self.wants_markers() && node.control.cluster().is_some()
@@ -130,13 +137,14 @@ impl Session {
             shard: client_context.shard,
             stop: (!is_known).then_some(UNKNOWN_USER),
             wants_markers: request.wants_markers,
+            is_for_follower: request.is_for_follower,
             commands_before_last_write: request.commands_before_last_write,
             reply_bytes: 0,
         });
     }
 
-    /// For a backend session: routes a command to the local replica of its shard if that replica leads, and otherwise
-    /// stops the request.
+    /// For a backend session: routes a command to the local replica of its shard if that replica leads or the request
+    /// is for a follower. Otherwise stops the request.
     pub(crate) fn route_backend(&mut self, spec: &Spec, exchange: &mut Exchange) -> Option<Next> {
         let backend = self.proxy.backend_session.as_ref()?;
         let is_current = self.replica.group().is_some_and(|group| group.id().0 == backend.shard.0);
@@ -145,6 +153,8 @@ impl Session {
         let may_stop = backend.wants_markers && !self.multi.is_open();
         let is_congested = may_stop && spec.uses_data() && self.node.stats.memory.is_congested();
         let waits = self.limits.proxy_traffic.take_waits();
+        // Proxy clients get `keymiss` events only from leaders.
+        let may_follow = backend.is_for_follower && !self.node.notifier.reports_misses();
         let marker = match backend.stop {
             Some(marker) => marker,
             None if may_stop && backend.reply_bytes > REPLY_BYTES_MAX => RESEND,
@@ -155,7 +165,9 @@ impl Session {
             },
             None if is_write && exchange.staged.needs_new_request() => RESEND,
             None if is_current && self.replica.leads() => return None,
-            None => match self.node.control.replica_of_shard(backend.shard).filter(|replica| replica.leads()) {
+            None => match self.node.control.replica_of_shard(backend.shard).filter(|replica| {
+                replica.leads() || may_follow && replica.group().is_some_and(|group| group.id().0 == backend.shard.0)
+            }) {
                 Some(replica) => return switch_unless_current(&self.replica, replica),
                 None => NOT_HERE,
             },
