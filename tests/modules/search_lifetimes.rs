@@ -66,7 +66,7 @@ fn a_temporary_index_expires_with_its_documents_once_no_shard_uses_it() {
         assert_eq!(total(&mut proxy, "FT.SEARCH brief * LIMIT 0 0"), 2);
     }
     wait_for("the end of the index", || (!has_index(&mut proxy, "brief")).then_some(()));
-    assert_eq!(proxy.run("DBSIZE"), Value::Integer(200));
+    wait_for("the end of its documents", || (proxy.run("DBSIZE") == Value::Integer(200)).then_some(()));
     assert!(nodes.client(0).call(&[b"AUTH", b"(cairn internal)", b"any"]).is_error("WRONGPASS"));
 }
 
@@ -80,7 +80,7 @@ fn a_temporary_index_expires_after_a_failover() {
     trio.write_somewhere(&trio.others(leader), &[b"SET", b"other", b"value"]);
     let mut client = trio.nodes[trio.others(leader)[0]].client();
     wait_for("the end of the index", || (!has_index(&mut client, "brief")).then_some(()));
-    assert_eq!(client.run("KEYS *").elements(), [Value::bulk("other")]);
+    wait_for("the end of its document", || (client.run("KEYS *").elements() == [Value::bulk("other")]).then_some(()));
 }
 
 #[test]
@@ -97,4 +97,31 @@ fn only_a_user_who_may_delete_its_documents_creates_a_temporary_index() {
     refuses(&mut ann, "FT.ALTER brief SCHEMA ADD t TAG", "TEMPORARY");
     run_all(&mut ann, &["FT.DROPINDEX brief"]);
     assert_eq!(proxy.run("DBSIZE"), Value::Integer(200));
+}
+
+#[test]
+fn an_expiring_index_shows_no_part_of_its_documents_and_deletes_no_later_write() {
+    let server = Server::start(&[]);
+    let (_nodes, _, proxy) = cluster();
+    for mut client in [server.client(), proxy] {
+        let count = |client: &mut Client| client.run("DBSIZE").text().parse::<usize>().unwrap();
+        let others = count(&mut client);
+        let fill = "for n = 1, 1000 do redis.call('HSET', KEYS[1] .. n, 'n', n) end";
+        for tag in 0..8 {
+            assert_eq!(
+                client.call(&[b"EVAL", fill.as_bytes(), b"1", format!("brief:{{{tag}}}").as_bytes()]),
+                Value::Null
+            );
+        }
+        run_all(&mut client, &["FT.CREATE brief PREFIX 1 brief: TEMPORARY 1 SCHEMA n NUMERIC"]);
+        let firsts = (0..8).map(|tag| format!("brief:{{{tag}}}1")).collect::<Vec<_>>();
+        let began = Instant::now();
+        while client.run(&format!("EXISTS {}", firsts.join(" "))) == Value::Integer(8) {
+            assert!(began.elapsed() < crate::harness::TIMEOUT, "the index does not expire");
+        }
+        assert!(!has_index(&mut client, "brief"));
+        firsts.iter().for_each(|key| run_all(&mut client, &[&format!("HSET {key} n 0")]));
+        wait_for("only the new documents", || (count(&mut client) == others + 8).then_some(()));
+        firsts.iter().for_each(|key| assert_eq!(client.run(&format!("HGET {key} n")), Value::bulk("0")));
+    }
 }

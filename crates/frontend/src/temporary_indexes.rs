@@ -1,7 +1,7 @@
 //! Expires the search indexes that have the option TEMPORARY.
 //!
 //! The master of slot 0 does that. Every query reaches its shard, so it knows when an index may be due. It then asks all
-//! shards for their last writes, and drops the index as a client would. A new master has not seen the earlier queries,
+//! shards for their last writes, and drops the index and its documents. A new master has not seen the earlier queries,
 //! so all timeouts begin anew after a failover or a restart.
 
 use std::collections::BTreeMap;

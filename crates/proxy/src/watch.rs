@@ -68,7 +68,21 @@ impl Watch {
         self.bound.or_else(|| self.keys.values().next().map(|(shard, _)| *shard))
     }
 
-    pub(crate) fn key_names(&self) -> impl Iterator<Item = &[u8]> {
+    /// Divides the keys between two watches; `None` if there are fewer than two.
+    pub fn halves(mut self) -> Option<[Self; 2]> {
+        let middle = self.keys.keys().nth(self.keys.len() / 2).filter(|_| self.keys.len() > 1)?.clone();
+        let second = self.keys.split_off(&middle);
+        Some([self.keys, second].map(|keys| Self {
+            slots: keys.keys().map(|(_, key)| Slot::of_key(key)).collect(),
+            key_bytes: keys.keys().map(|(_, key)| key.len()).sum(),
+            keys,
+            bound: self.bound,
+            is_lost: self.is_lost,
+        }))
+    }
+
+    /// The watched keys, without their databases.
+    pub fn key_names(&self) -> impl Iterator<Item = &[u8]> {
         self.keys.keys().map(|(_, key)| &key[..])
     }
 

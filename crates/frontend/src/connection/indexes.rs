@@ -1,7 +1,7 @@
 //! Changes the definitions of search indexes. They share their version with the function libraries, and are proposed
 //! in the same way.
 
-use std::time::Duration;
+mod expiry;
 
 use commands::{Flags, Spec};
 use control::ShardMap;
@@ -152,19 +152,6 @@ impl Connection {
                 return self.change_catalog(&[b"FT.DROPINDEX", index]).await;
             }
         }
-    }
-
-    /// Drops a temporary index with its documents, if it has been idle on all shards. Otherwise returns how long it
-    /// still has.
-    pub(crate) async fn expire_index(&mut self, index: &[u8]) -> Step<Duration> {
-        let info = value_of(self.session.call_shards(&[b"FT.INFO", index], plan_query, Effect::None).await)?;
-        let Some(Value::Integer(left_ms)) = info.as_array().and_then(|fields| field(fields, b"expires_in_ms")) else {
-            return Err(error(CHANGED));
-        };
-        if *left_ms == 0 {
-            self.drop_with_documents(index).await?;
-        }
-        Ok(Duration::from_millis(left_ms.unsigned_abs()))
     }
 
     /// The name, the options, the rules and the fields of an index, as FT.INFO has them.

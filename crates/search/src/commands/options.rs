@@ -48,6 +48,8 @@ pub(super) struct QueryOptions<'a> {
     fields: Option<Vec<&'a [u8]>>,
     keys: Option<Vec<&'a [u8]>>,
     pub(super) timeout_ms: Option<u64>,
+    /// The query does not renew a temporary index. The node itself lists the documents of an idle one that way.
+    pub(super) is_no_touch: bool,
 }
 
 impl<'a> QueryOptions<'a> {
@@ -76,6 +78,7 @@ impl<'a> QueryOptions<'a> {
                 let invalid = |_| bad_arguments("TIMEOUT requires a non negative integer");
                 self.timeout_ms = Some(args.count_of("TIMEOUT", 0..=usize::MAX).map_err(invalid)? as u64);
             }
+            "_NOTOUCH" => self.is_no_touch = true,
             // The count is always exact.
             "WITHCOUNT" | "WITHOUTCOUNT" => (),
             "FORMAT" if args.keyword("STRING") => (),

@@ -51,7 +51,9 @@ pub(super) fn with_searcher<T>(
     run: impl FnOnce(Searcher<'_>, &Context) -> Outcome<T>,
 ) -> Outcome<T> {
     let entry = find((keyspace, context, records), name)?;
-    entry.index.usage.touch(context.wall_ms);
+    if !options.is_no_touch {
+        entry.index.usage.touch(context.wall_ms);
+    }
     let being_built = || {
         records.host.await_index(options.timeout_ms);
         let (name, percent) = (shown(name), (100.0 * progress(keyspace, entry)).floor());
