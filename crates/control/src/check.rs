@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use raft::{Clock, Group, GroupId, IndexVerdict};
 use shard::{CHECK_FORMAT, CheckQuery, CheckRecord, Replica};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-use crate::check_report::CheckReport;
+use crate::check_report::{CheckReport, Lineup};
 use crate::control_plane::ControlPlane;
 use crate::peer::messages::Answer;
 
@@ -21,6 +21,8 @@ const QUIET_AFTER_START: Duration = Duration::from_secs(600);
 const RETRY_AFTER: Duration = Duration::from_secs(3600);
 /// How often a leader looks whether a check is due.
 const POLL_EVERY: Duration = Duration::from_secs(10);
+/// How often it looks while the last check has left a dispute.
+const POLL_DISPUTE_EVERY: Duration = Duration::from_millis(200);
 /// The pause after each piece of a file.
 const FILE_PAUSE: Duration = Duration::from_millis(5);
 /// A node with less free memory does not open a copy of sled's file.
@@ -54,6 +56,22 @@ pub(crate) fn is_outvoted(replica: &Replica) -> bool {
         replica.shard.checks.record().filter(|record| replica.group().is_some_and(|own| own.id() == record.group));
     let differing = record.iter().flat_map(|record| &record.differing);
     differing.filter(|(follower, is_fenced)| !is_fenced && replica.hears(*follower)).count() > 1
+}
+
+/// Whether the last check has left open who is right: a replica differs, and is not fenced.
+fn is_disputed(replica: &Replica, group: GroupId) -> bool {
+    let record = replica.shard.checks.record().filter(|record| record.group == group);
+    record.iter().flat_map(|record| &record.differing).any(|(_, is_fenced)| !is_fenced)
+}
+
+/// On the leader: whether the last check may blame the wrong replicas. It has only told who differs from its leader,
+/// so a dispute is compared again whenever the leader or the voters have changed.
+pub(crate) fn is_outdated(node: &ControlPlane, replica: &Replica, group: GroupId) -> bool {
+    let is_compared = || {
+        let lineup = Some(Lineup::of(&replica.status()));
+        node.checks.with(group, |led| led.compared == lineup)
+    };
+    is_disputed(replica, group) && !is_compared()
 }
 
 /// Why the last check has not opened a copy of sled's file, if it has not.
@@ -118,24 +136,31 @@ async fn verify_files(node: &ControlPlane, replica: &Arc<Replica>, group: &Group
 async fn lead(node: &ControlPlane, replica: &Replica, group: &Group) {
     let (opened, mut last_attempt) = (Instant::now(), None::<Instant>);
     loop {
-        let requested = node.checks.requested.notified();
+        let (requested, ended) = (node.checks.requested.notified(), replica.shard.checks.ended.notified());
         let interval = Duration::from_secs(node.config.current().replica_check_seconds);
         let is_scheduled = !interval.is_zero()
             && opened.elapsed() >= QUIET_AFTER_START.min(interval)
             && last_attempt.is_none_or(|at| at.elapsed() >= RETRY_AFTER.min(interval))
             && is_due(replica.shard.checks.record().as_ref(), interval, node.clock.wall_ms());
         let is_requested = node.checks.with(group.id(), |led| led.requested_after.take() >= Some(led.report.id));
-        // After a failover from a master that differed from all others, the last check blames the wrong replicas.
-        let is_blamed = last_attempt.is_none_or(|at| at.elapsed() >= POLL_EVERY)
-            && replica.shard.checks.is_blamed()
+        let is_repeated = last_attempt.is_none_or(|at| at.elapsed() >= POLL_EVERY)
+            && is_outdated(node, replica, group.id())
             && !node.is_interim_leader(group.id());
-        if (is_scheduled || is_requested || is_blamed) && replica.leads() && replica.shard.formats.allows(CHECK_FORMAT)
+        if (is_scheduled || is_requested || is_repeated)
+            && replica.leads()
+            && replica.shard.formats.allows(CHECK_FORMAT)
         {
             last_attempt = Some(Instant::now());
             Box::pin(comparison::run(node, replica, group)).await;
         } else {
             let pause = if interval.is_zero() { POLL_EVERY } else { POLL_EVERY.min(interval) };
-            drop(timeout(node.until_next(pause), requested).await);
+            let pause = if is_disputed(replica, group.id()) { POLL_DISPUTE_EVERY } else { pause };
+            tokio::select! {
+                biased;
+                () = requested => (),
+                () = ended => (),
+                () = sleep(node.until_next(pause)) => (),
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use raft::{GroupId, Member};
+use raft::{GroupId, Member, ReplicaId, Status};
 use shard::CheckProgress;
 use tokio::sync::Notify;
 
@@ -61,6 +61,18 @@ pub(crate) struct LedCheck {
     pub(crate) requested_after: Option<u64>,
     /// The running or the last check.
     pub(crate) report: CheckReport,
+    /// The group at the start of the last check that this node has led to a result.
+    pub(crate) compared: Option<Lineup>,
+}
+
+/// A leader's term and its voters.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Lineup(u64, Vec<ReplicaId>);
+
+impl Lineup {
+    pub(crate) fn of(status: &Status) -> Self {
+        Self(status.term, status.voters.keys().copied().collect())
+    }
 }
 
 impl LedChecks {

@@ -103,6 +103,8 @@ pub struct Checks {
     is_fenced: AtomicBool,
     /// Notified when a check begins.
     pub begun: Notify,
+    /// Notified when the result of a check arrives, in an entry or a snapshot.
+    pub ended: Notify,
 }
 
 impl Checks {
@@ -115,11 +117,6 @@ impl Checks {
     #[inline]
     pub fn is_fenced(&self) -> bool {
         self.is_fenced.load(Relaxed)
-    }
-
-    /// Whether the leader of the last check has found that this replica differs, but agreed with no follower.
-    pub fn is_blamed(&self) -> bool {
-        self.verdict(self.record.lock().as_ref()) == Some(false)
     }
 
     /// Whether the leader has found that this replica differs, or the replica itself has when it replayed its log.
@@ -194,6 +191,7 @@ impl Checks {
         let mut current = self.record.lock();
         *current = record;
         self.publish(&current);
+        self.ended.notify_waiters();
     }
 
     fn publish(&self, record: &Option<CheckRecord>) {

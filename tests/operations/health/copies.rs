@@ -79,6 +79,27 @@ fn nobody_is_fenced_if_no_follower_agrees_with_the_leader() {
 }
 
 #[test]
+fn a_replaced_replica_checks_again_when_it_takes_over_from_a_wrong_master() {
+    let (trio, admin) = trio();
+    let odd = trio.leader();
+    let [replaced, correct] = trio.others(odd)[..] else { panic!("three nodes") };
+    let [odd_name, replaced_name] = [odd, replaced].map(|at| address(trio.nodes[at].port));
+    for line in ["SET order paid", "DEBUG SET-LOCAL order open"] {
+        assert_eq!(trio.nodes[odd].client().run(line), Value::ok());
+    }
+    admin.says("check", 5, "order");
+    // The new copy replays the log, so it is right, and differs again. The command says so.
+    wait_for("a resync", || (admin.run(&format!("resync {replaced_name}")).0 != 1).then_some(()));
+    wait_for("a failover", || (admin.run(&format!("failover --to {replaced_name}")).0 == 0).then_some(()));
+
+    wait_for("the fence", || trio.nodes[odd].client().run("GET order").is_error(DIFFERS).then_some(()));
+    assert_eq!(trio.nodes[correct].client().run("GET order").text(), "paid");
+    wait_for("a resync", || (admin.run(&format!("resync {odd_name}")).0 == 0).then_some(()));
+    admin.await_well();
+    assert_eq!(trio.nodes[odd].client().run("GET order").text(), "paid");
+}
+
+#[test]
 fn a_copy_of_a_wrong_master_fences_nobody_not_even_after_a_restart() {
     let (mut trio, admin) = trio();
     let leader = trio.leader();

@@ -10,7 +10,7 @@ use shard::{
 use tokio::time::{Instant, sleep};
 
 use crate::check::answer_check;
-use crate::check_report::{CheckReport, Finding, Verdict};
+use crate::check_report::{CheckReport, Finding, Lineup, Verdict};
 use crate::control_plane::ControlPlane;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask;
@@ -50,7 +50,9 @@ pub(super) async fn run(node: &ControlPlane, replica: &Replica, group: &Group) {
     let still_leads = || replica.leads() && replica.status().term == status.term;
     if let Some(record) = record.as_ref().filter(|_| still_leads()) {
         replica.shard.batches.propose_check(Some(record), node.clock.monotonic_ns());
-        until_applied(replica, || checks.record().is_some_and(|applied| applied.id == id)).await;
+        if until_applied(replica, || checks.record().is_some_and(|applied| applied.id == id)).await {
+            node.checks.with(group.id(), |led| led.compared = Some(Lineup::of(&status)));
+        }
     }
     findings.iter().for_each(|finding| log(node, group, finding));
     let is_valid = still_leads();
@@ -228,11 +230,11 @@ fn prevails(digest: u64, copies: &[(u64, Option<ReplicaId>)]) -> bool {
 /// Lists the followers that differ from the leader, each with whether it is fenced. A follower without a digest keeps
 /// the state that it had `before`, and so does one that no other follower can testify against now.
 ///
-/// If the check before has blamed today's leader, its reference differs from this leader. So a follower that it has
+/// If the check before has blamed today's leader, or a follower that agrees with it, its reference differs from this leader. So a follower that it has
 /// not blamed counts as differing until it is compared again.
 ///
 /// `had_witnesses` means that the check before has compared enough followers. If none of them agreed with the leader, one
-/// that agrees now is a copy of the leader, and proves nothing.
+/// that agrees now is a copy of the leader, and proves nothing. That ends when one of the blamed followers agrees.
 fn differing(
     (leader, of_leader): (ReplicaId, u64),
     followers: &[(ReplicaId, Option<u64>)],
@@ -240,12 +242,12 @@ fn differing(
     prevails: bool,
     before: impl Fn(ReplicaId) -> Option<bool>,
 ) -> Vec<(ReplicaId, bool)> {
-    let is_disputed = had_witnesses
-        && before(leader).is_none()
-        && followers.iter().any(|(replica, _)| before(*replica) == Some(false));
+    let blamed = || followers.iter().filter(|(replica, _)| before(*replica) == Some(false));
+    let has_sided_with_blamed = before(leader).is_some() || blamed().any(|(_, digest)| *digest == Some(of_leader));
+    let is_disputed = had_witnesses && !has_sided_with_blamed && blamed().next().is_some();
     let is_confirmed = prevails && !is_disputed;
     let state = |(replica, digest): &(ReplicaId, Option<u64>)| match digest {
-        None => Some((*replica, before(*replica).or_else(|| before(leader).map(|_| is_confirmed))?)),
+        None => Some((*replica, before(*replica).or_else(|| has_sided_with_blamed.then_some(is_confirmed))?)),
         Some(digest) => (*digest != of_leader).then(|| (*replica, is_confirmed || before(*replica) == Some(true))),
     };
     followers.iter().filter_map(state).collect()

@@ -10,6 +10,7 @@ use topology::{NodeId, Shard, ShardId};
 
 use super::Reconciler;
 use super::leadership::{Announce, HiddenLeaderState, ShardView, decide, leader};
+use crate::control_plane::ControlPlane;
 use crate::failover::promotion;
 use crate::failover::promotion::is_promotable;
 use crate::peer::messages::Request;
@@ -58,7 +59,8 @@ pub(super) async fn watch(reconciler: Reconciler, shard: ShardId, replica: Arc<R
             me: cluster.me(),
             is_ready: replica.leads(),
             homes: homes(&reconciler, shard),
-            leaving: [cluster.stopping(now_ns), demoted(&reconciler, shard), with_other_data(&replica, &now)].concat(),
+            leaving: [cluster.stopping(now_ns), demoted(&reconciler, shard), with_other_data(node, &replica, &now)]
+                .concat(),
         };
         let (action, hidden_next) = decide(&now, &view, hidden, now_ns);
         hidden = hidden_next;
@@ -122,12 +124,12 @@ fn demoted(reconciler: &Reconciler, shard: ShardId) -> Vec<NodeId> {
     topology.iter().flat_map(|topology| topology.shard(shard)).flat_map(Shard::demoted).collect()
 }
 
-/// The nodes whose voters differ from this replica, according to the last check. If that check has blamed this replica,
-/// all count until it has checked again.
-fn with_other_data(replica: &Replica, status: &Status) -> Vec<NodeId> {
-    let checks = &replica.shard.checks;
-    let Some((record, group)) = checks.record().zip(replica.group()) else { return Vec::new() };
-    let differs = |voter: &&raft::Member| checks.is_blamed() || record.is_fenced(group.id(), voter.replica).is_some();
+/// The nodes whose voters differ from this replica, according to the last check. If that check is outdated,
+/// all count until this replica has checked again.
+fn with_other_data(node: &ControlPlane, replica: &Replica, status: &Status) -> Vec<NodeId> {
+    let Some((record, group)) = replica.shard.checks.record().zip(replica.group()) else { return Vec::new() };
+    let is_outdated = crate::check::is_outdated(node, replica, group.id());
+    let differs = |voter: &&raft::Member| is_outdated || record.is_fenced(group.id(), voter.replica).is_some();
     status.voters.values().filter(differs).map(|voter| NodeId(voter.node.0)).collect()
 }
 
