@@ -216,7 +216,7 @@ fn voters_that_a_recovery_has_given_up_serve_nothing() {
     trio.nodes[lost[1]].process().stop();
     admin.await_status(6, "has lost its majority");
     Admin::of([&trio.nodes[survivor]]).does("recover --force");
-    trio.write_somewhere(&[survivor], &[b"SET", b"lock", b"first"]);
+    assert_eq!(trio.nodes[survivor].client().run("SET lock first"), Value::ok(), "the command waits for the restart");
 
     trio.nodes[lost[0]].relaunch();
     trio.nodes[lost[1]].process().signal(Signal::CONT);

@@ -18,12 +18,13 @@ mod log;
 mod meter;
 mod modules;
 mod progress;
+mod recover;
 mod show;
 mod tls_files;
 mod upgrade;
 
 use std::error::Error as _;
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use admin_api::{
@@ -135,19 +136,6 @@ fn exit_without_passwords(error: &clap::Error) -> ! {
 /// Prints lines to standard output. The pipe may already be closed (`| head`).
 fn print_lines(text: &str) {
     let _ = writeln!(io::stdout(), "{}", text.trim_end());
-}
-
-/// On a terminal: shows what a recovery would do, and asks. Returns false without a terminal, so that the node refuses.
-async fn confirm_recovery(client: &mut Client, request: &NodeRequest) -> CliResult<bool> {
-    if !io::stdin().is_terminal() {
-        return Ok(false);
-    }
-    let plan = client.recover(NodeRequest { dry_run: true, ..request.clone() }).await?.into_inner();
-    let steps: Vec<String> = plan.steps.iter().map(|step| format!("- {step}\n")).collect();
-    write!(io::stderr(), "This will:\n{}Make sure that the lost nodes are off. Type yes to go on: ", steps.concat())?;
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    if answer.trim() == "yes" { Ok(true) } else { Err(Status::aborted("Nothing was changed")) }
 }
 
 struct Operator {
@@ -279,9 +267,7 @@ impl Operator {
                 client.failover(NodeRequest { role: role.to_owned(), ..about(node) }).await
             }
             Change::Recover(RecoverArguments { node, allow_empty, .. }) => {
-                let request = NodeRequest { allow_empty, ..about(node.unwrap_or_default()) };
-                let force = force || !dry_run && confirm_recovery(client, &request).await?;
-                client.recover(NodeRequest { force, ..request }).await
+                return self.recover(NodeRequest { allow_empty, ..about(node.unwrap_or_default()) }).await;
             }
             Change::Move { slots, to } => client.move_slots(MoveSlotsRequest { dry_run, slots, to }).await,
             Change::Rebalance => client.rebalance(ClusterRequest { dry_run }).await,
@@ -305,7 +291,10 @@ impl Operator {
             }
             other => return self.run_server(other).await.map(|()| 0),
         };
-        let outcome = outcome?.into_inner();
+        self.finish_with_code(outcome?.into_inner()).await
+    }
+
+    async fn finish_with_code(&mut self, outcome: Outcome) -> CliResult<u8> {
         let code = if outcome.skipped_nodes.is_empty() { 0 } else { AT_RISK };
         self.finish(outcome).await.map(|()| code)
     }

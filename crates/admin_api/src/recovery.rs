@@ -38,6 +38,12 @@ impl Cluster {
         (!self.silent_voters(group).is_empty() || group.has_withdrawn_replica()) && 2 * usable <= voters().count()
     }
 
+    /// The copy from which a replicated server continues, unless the operator names another one.
+    pub fn best_survivor<'a>(&self, lost: &'a Shard) -> Option<&'a Replica> {
+        let left = lost.replicas.iter().filter(|replica| self.answers(&replica.node) && !replica.is_hidden);
+        left.max_by_key(|replica| (!replica.differs, replica.last_term, replica.last_index, replica.applied_index))
+    }
+
     /// How a group continues; `None` if it needs no recovery.
     pub fn continuation<'a>(&self, group: &'a Shard) -> Option<Continuation<'a>> {
         // The list of voters may be outdated, but a leader that hears its majority is not.

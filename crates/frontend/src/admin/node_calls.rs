@@ -95,10 +95,7 @@ pub(crate) async fn recover(node: &Service, request: NodeRequest) -> CallResult 
         return recovery::recover(node, cluster, request).await;
     }
     let lost = cluster.shards.iter().find(|shard| cluster.has_lost_majority(shard)).ok_or(recovery::NOTHING_LOST)?;
-    let left = lost.replicas.iter().filter(|replica| cluster.answers(&replica.node) && !replica.is_hidden);
-    let best = left
-        .max_by_key(|replica| (!replica.differs, replica.last_term, replica.last_index, replica.applied_index))
-        .ok_or("ERR No server answers")?;
+    let best = cluster.best_survivor(lost).ok_or("ERR No server answers")?;
     let named = responsive_node(&cluster, if request.node.is_empty() { &best.node } else { &request.node })?;
     let others: Vec<&str> =
         cluster.nodes.iter().filter(|other| other.id != named.id).map(|other| &*other.address).collect();
