@@ -119,7 +119,7 @@ fn a_shard_with_checks_holds() {
 #[test]
 #[ignore = "slow"]
 fn reads_on_replicas_hold() {
-    hold(Mode::ReplicaReads, 9);
+    hold(Mode::ReplicaReads, 12);
 }
 
 /// Keys keep their values and expiry times when their slots migrate, whichever leader dies.

@@ -92,10 +92,15 @@ impl NodeConfig {
         self
     }
 
-    /// Sets `replica-reads linearizable`, if `is_on`.
-    pub(crate) fn with_fresh_replicas(mut self, is_on: bool) -> Self {
+    /// If `is_on`: lets replicas answer only fresh reads, also those of the proxies, in three zones.
+    pub(crate) fn with_fresh_replicas(mut self, is_on: bool, host: usize) -> Self {
         if is_on {
-            self.flags.extend(["--replica-reads", "linearizable"].map(String::from));
+            // In a cluster, a master's replica is three hosts further, and must be in another zone.
+            let zone = (host + host / 3) % 3;
+            let flags = format!(
+                "--replica-reads linearizable --proxy-reads own-zone --availability-zone z{zone} --leader-zone z0"
+            );
+            self.flags.extend(flags.split(' ').map(String::from));
         }
         self
     }

@@ -32,7 +32,8 @@ pub enum Mode {
     Proxy,
     /// A cluster whose slots migrate repeatedly, while clients of the proxy port run transactions across shards.
     Transactions,
-    /// `replica-reads linearizable`: by the seed in turn one shard, a cluster whose slots migrate, and transactions.
+    /// `replica-reads linearizable`, `proxy-reads own-zone` and `leader-zone`. By the seed in turn: one shard, a cluster
+    /// whose slots migrate, transactions, and proxy clients of one shard.
     ReplicaReads,
     /// A cluster that loses a majority for good, and is recovered by its operator.
     Recovery,
@@ -81,10 +82,11 @@ pub fn run(mode: Mode, seed: u64, show: Option<Show>) -> Report {
         Mode::Proxy if seed.is_multiple_of(2) => of_shard(shard::Plan::draw_proxied(root)),
         Mode::Proxy => of_cluster(cluster::Plan::draw_proxied(root)),
         Mode::Transactions => of_cluster(cluster::Plan::draw_transactions(root)),
-        Mode::ReplicaReads => match seed % 3 {
+        Mode::ReplicaReads => match seed % 4 {
             0 => of_shard(shard::Plan::draw_replica_reads(root)),
             1 => of_cluster(cluster::Plan::draw_migrations(root).with_fresh_replicas()),
-            _ => of_cluster(cluster::Plan::draw_transactions(root).with_fresh_replicas()),
+            2 => of_cluster(cluster::Plan::draw_transactions(root).with_fresh_replicas()),
+            _ => of_shard(shard::Plan::draw_proxied(root).with_fresh_replicas()),
         },
         Mode::Large(nodes) => {
             let start: RunStarter = Box::new(move |trace| Box::pin(large::Run::new(root, nodes.into(), trace).all()));

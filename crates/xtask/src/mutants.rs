@@ -40,7 +40,7 @@ struct Mode {
     seeds_max: u64,
 }
 
-const MODES: [Mode; 11] = [
+const MODES: [Mode; 12] = [
     Mode { dir: "crates/sim/mutants", flags: &[], seeds_max: 1000 },
     Mode { dir: "crates/sim/mutants/relaxed", flags: &["--relaxed"], seeds_max: 1000 },
     Mode { dir: "crates/sim/mutants/waiting", flags: &["--waiting"], seeds_max: 1000 },
@@ -51,6 +51,7 @@ const MODES: [Mode; 11] = [
     Mode { dir: "crates/sim/mutants/moves", flags: &["--moves"], seeds_max: 200 },
     Mode { dir: "crates/sim/mutants/proxy", flags: &["--proxy"], seeds_max: 200 },
     Mode { dir: "crates/sim/mutants/transactions", flags: &["--transactions"], seeds_max: 200 },
+    Mode { dir: "crates/sim/mutants/replica-reads", flags: &["--replica-reads"], seeds_max: 200 },
     Mode { dir: "crates/sim/mutants/recovery", flags: &["--recovery"], seeds_max: 200 },
 ];
 

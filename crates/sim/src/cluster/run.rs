@@ -74,7 +74,7 @@ impl Run {
     pub(crate) fn new(seed: Seed, plan: Plan, trace: Trace) -> Self {
         let has_proxy = matches!(plan.kind, RunKind::Proxied | RunKind::Transactions);
         let node_configs = (0..HOSTS)
-            .map(|host| node_config(host).with_proxy_port(has_proxy).with_fresh_replicas(plan.has_fresh_replicas))
+            .map(|host| node_config(host).with_proxy_port(has_proxy).with_fresh_replicas(plan.has_fresh_replicas, host))
             .collect();
         let hosts_config = HostsConfig {
             links: plan.links,

@@ -167,7 +167,11 @@ impl Plan {
         if !plan.is_calm() {
             plan.draw_deaf_transfers(&mut SmallRng::seed_from_u64(seed.of("deaf transfers", 0)));
         }
-        Self { has_fresh_replicas: true, ..plan }
+        plan.with_fresh_replicas()
+    }
+
+    pub(crate) fn with_fresh_replicas(self) -> Self {
+        Self { has_fresh_replicas: true, ..self }
     }
 
     /// Adds faults in which the leader first stops receiving and later stops sending too. Its last entries are

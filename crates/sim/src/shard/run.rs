@@ -396,5 +396,5 @@ fn node_config(number: usize, plan: &Plan) -> NodeConfig {
         flags.extend((0..plan.voters).map(client_address));
     }
     let config = NodeConfig { flags, member_index: (plan.voters > 1).then_some(number) };
-    config.with_proxy_port(plan.proxied).with_fresh_replicas(plan.has_fresh_replicas)
+    config.with_proxy_port(plan.proxied).with_fresh_replicas(plan.has_fresh_replicas, number)
 }
