@@ -117,7 +117,7 @@ fn carry_out(options: &Options, plan: Option<Plan>, mut cluster: Cluster) -> Out
     )?;
     let wanted = plan.as_ref().map(|plan| &plan.workloads[..]).or(options.workload.as_deref());
     let workloads = supported(
-        ("workload", workload::ALL),
+        ("workload", &workload::defaults()),
         wanted,
         |each| (each.name(), workload::check(each, &cluster)),
         &mut left_out,

@@ -8,6 +8,7 @@ mod bank;
 mod compare_and_set;
 mod counter;
 mod expiry;
+mod fresh_reads;
 mod json;
 mod list_append;
 mod lock;
@@ -48,6 +49,7 @@ pub(crate) const ALL: &[&dyn Workload] = &[
     &counter::Counter,
     &expiry::Expiry,
     &replica_reads::ReplicaReads,
+    &fresh_reads::FreshReads,
     &json::Json,
     &search::Search,
     &Through("proxy-counter", Access::Proxy, &counter::Counter),
@@ -76,6 +78,11 @@ pub(crate) trait Workload: Sync {
     /// Whether it relies on something that a stock Redis Cluster lacks.
     fn needs_cairn(&self) -> bool {
         false
+    }
+
+    /// The flags that it needs on a node. They affect all workloads, so one with flags runs only if it is named.
+    fn flags(&self, _node: usize) -> Vec<String> {
+        Vec::new()
     }
 
     /// Whether [`Self::read_last`] changes nothing and does not depend on the time, so that it can read a backup.
@@ -114,8 +121,16 @@ pub(crate) fn check(workload: &dyn Workload, cluster: &Cluster) -> Outcome {
     }
 }
 
-/// Makes the nodes open the ports of these workloads.
+/// The workloads of a run that names none.
+pub(crate) fn defaults() -> Vec<&'static dyn Workload> {
+    ALL.iter().copied().filter(|workload| workload.flags(0).is_empty()).collect()
+}
+
+/// Gives the nodes the flags of these workloads, and makes them open their ports.
 pub(crate) fn prepare(workloads: &[&dyn Workload], cluster: &mut Cluster) -> Outcome {
+    for node in 0..HOSTS {
+        cluster.extras[node].arguments.extend(workloads.iter().flat_map(|workload| workload.flags(node)));
+    }
     for access in Access::ALL.into_iter().filter(|access| workloads.iter().any(|workload| workload.access() == *access))
     {
         let Some(flag) = access.flag() else { continue };
