@@ -51,7 +51,8 @@ enum Benchmark {
     Pauses,
     Eviction,
     Tls,
-    Delay,
+    /// A Python script that measures only Cairn.
+    Alone(&'static str),
     SameWork,
     Counts,
     /// A Python script in `benches/` that measures the proxy, and can compare it with another build.
@@ -62,7 +63,7 @@ enum Benchmark {
 }
 
 /// The name of each task on the command line, and what it measures.
-const BENCHMARKS: [(&str, Benchmark, &str); 24] = [
+const BENCHMARKS: [(&str, Benchmark, &str); 26] = [
     ("same_work", Benchmark::SameWork, "One and three servers against as many Valkeys that sync every write"),
     ("counts", Benchmark::Counts, "Instructions, allocations, system calls and wake-ups, beside the recorded values"),
     ("standalone", Benchmark::Standalone, "GET and SET against Valkey and Redis"),
@@ -75,7 +76,9 @@ const BENCHMARKS: [(&str, Benchmark, &str); 24] = [
     ("eviction", Benchmark::Eviction, "Hits of a cache at its memory limit against Valkey, with LRU and LFU"),
     ("tls", Benchmark::Tls, "What TLS costs GET, beside redis-server"),
     ("cost", Benchmark::Python("cost"), "Rate, CPU time, wake-ups and bytes written of one server"),
-    ("delay", Benchmark::Delay, "Writes on three voters with a delay between them"),
+    ("delay", Benchmark::Alone("delay"), "Writes on three voters with a delay between them"),
+    ("regions", Benchmark::Alone("regions"), "Ten minutes of writes on three voters in three regions"),
+    ("replica_reads", Benchmark::Alone("replica_reads"), "Linearizable reads on a replica against reads on the master"),
     ("subscribers", Benchmark::Python("subscribers"), "Ten thousand subscribers of one channel"),
     ("expiry", Benchmark::Python("expiry"), "A million keys that expire"),
     ("moves", Benchmark::Python("moves"), "The migration of a third of all slots, under load"),
@@ -89,9 +92,9 @@ const BENCHMARKS: [(&str, Benchmark, &str); 24] = [
     ("log", Benchmark::Log, "The store under the log: cargo bench -p storage"),
 ];
 
-/// The benchmarks that run by default. `pauses` is left out because it takes half an hour, `log` because it
+/// The benchmarks that run by default. `pauses` and `regions` are left out because they take long, `log` because it
 /// measures no server, and `counts` because it needs another build.
-const ALL: [Benchmark; 21] = [
+const ALL: [Benchmark; 22] = [
     Benchmark::SameWork,
     Benchmark::Standalone,
     Benchmark::Shard,
@@ -102,7 +105,8 @@ const ALL: [Benchmark; 21] = [
     Benchmark::Eviction,
     Benchmark::Tls,
     Benchmark::Python("cost"),
-    Benchmark::Delay,
+    Benchmark::Alone("delay"),
+    Benchmark::Alone("replica_reads"),
     Benchmark::Python("subscribers"),
     Benchmark::Python("expiry"),
     Benchmark::Python("moves"),
@@ -238,7 +242,7 @@ fn run(setting: &Setting<'_>, benchmark: Benchmark) -> Outcome {
         Benchmark::Pauses => pauses::pauses(setting),
         Benchmark::Eviction => eviction::eviction(setting),
         Benchmark::Tls => tls::tls(setting),
-        Benchmark::Delay => expect_success(&mut setting.script("delay")?),
+        Benchmark::Alone(name) => expect_success(&mut setting.script(name)?),
         Benchmark::Counts => expect_success(&mut setting.script_with_valkey_9("counts")?.0),
         Benchmark::SameWork => {
             let (mut script, server) = setting.script_with_valkey_9("same_work")?;
