@@ -153,13 +153,14 @@ impl<'a> Token<'a> {
     }
 }
 
-/// The words of a text, without the stop words.
+/// The words of a text, without the stop words. In Chinese, a stop word that touches another word stays, because it may
+/// be a part of that word.
 pub(crate) fn tokens<'a>(
     text: &'a [u8],
     stop_words: &StopWords,
     language: Language,
 ) -> impl Iterator<Item = Token<'a>> {
-    let (mut at, mut run_end) = (0, 0);
+    let (mut at, mut run_end, mut word_end) = (0, 0, None);
     let ranges = std::iter::from_fn(move || {
         loop {
             if at == run_end {
@@ -170,19 +171,51 @@ pub(crate) fn tokens<'a>(
             let (length, is_word) = if language.is_chinese() { chinese_piece(run) } else { (run.len(), true) };
             at += length;
             if is_word {
-                return Some(start..at);
+                let is_joined =
+                    word_end.replace(at) == Some(start) || at < run_end && chinese_piece(&text[at..run_end]).1;
+                return Some((start..at, is_joined));
             }
         }
     });
-    let all = ranges.map(|range| Token { word: lowercase(unescape(&text[range.clone()])), range, pair: None });
     let mut last_wide = None::<Range<usize>>;
-    all.filter(|token| !stop_words.contains(&token.word)).map(move |mut token| {
+    ranges.filter_map(move |(range, is_joined)| {
+        let mut token = Token { word: lowercase(unescape(&text[range.clone()])), range, pair: None };
+        if !is_joined && stop_words.contains(&token.word) {
+            return None;
+        }
         if language.is_chinese() && text[token.range.start] >= FIRST_WIDE_BYTE {
             let before = last_wide.replace(token.range.clone()).filter(|before| before.end == token.range.start);
             token.pair = before.map(|before| lowercase(&text[before.start..token.range.end]));
         }
-        token
+        Some(token)
     })
+}
+
+/// The terms that follow each other where a document has a text.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Phrase {
+    pub(crate) terms: Vec<Vec<u8>>,
+    /// For Chinese text: how many positions it takes. Its last term is at the last of them.
+    pub(crate) width: Option<u32>,
+}
+
+impl Phrase {
+    pub(crate) fn of<'a>(tokens: impl Iterator<Item = Token<'a>>, language: Language) -> Self {
+        let all: Vec<_> = tokens.collect();
+        let is_chinese = language.is_chinese() && all.iter().any(|token| token.word[0] >= FIRST_WIDE_BYTE);
+        let width = is_chinese.then_some(all.len() as u32);
+        // A pair has the character before it too.
+        let skipped = usize::from(all.get(1).is_some_and(|second| second.pair.is_some()));
+        let terms = all.into_iter().skip(skipped).map(|token| token.pair.unwrap_or(token.word).into_owned());
+        Self { terms: terms.collect(), width }
+    }
+}
+
+/// Whether an index has this word only in pieces, as Chinese text.
+pub(crate) fn is_split(word: &[u8], language: Language) -> bool {
+    language.is_chinese()
+        && !word.is_ascii()
+        && tokens(word, StopWords::NONE, language).any(|token| token.range.len() < word.len())
 }
 
 /// The first byte of U+2000 in UTF-8. In Chinese text, each character from there on is a piece of its own.

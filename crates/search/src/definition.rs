@@ -217,6 +217,11 @@ impl Definition {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 
+    /// Whether a query in this language may have to find Chinese text.
+    pub(crate) fn may_have_chinese(&self, of_query: Language) -> bool {
+        of_query.is_chinese() || self.language_field.is_some()
+    }
+
     /// The TEXT fields that pass a test.
     pub(crate) fn text_fields(&self, test: impl Fn(&Field) -> bool) -> FieldMask {
         self.fields.iter().filter(|field| test(field)).fold(0, |mask, field| mask | field.mask())

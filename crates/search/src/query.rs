@@ -21,7 +21,7 @@ pub(crate) use self::clauses::{circle, numeric_range};
 pub(crate) use self::expanders::Expanders;
 pub(crate) use self::explain::explain;
 pub(crate) use self::parser::parse;
-use crate::analysis::{Language, StopWords};
+use crate::analysis::{Language, Phrase, StopWords};
 use crate::definition::{Definition, FieldMask};
 use crate::error::bad_query;
 use crate::shape::{Relation, Shape};
@@ -72,7 +72,7 @@ pub(crate) enum Clause {
     Word(Vec<u8>, FieldMask),
     Pattern(Pattern, FieldMask),
     /// Words that follow each other.
-    Phrase(Vec<Vec<u8>>, FieldMask),
+    Phrase(Phrase, FieldMask),
     And(Vec<Node>),
     Or(Vec<Node>),
     Not(Box<Node>),
@@ -178,7 +178,7 @@ impl Node {
     pub(crate) fn words(&self) -> Vec<(&[u8], FieldMask)> {
         match &self.clause {
             Clause::Word(word, fields) => vec![(word, *fields)],
-            Clause::Phrase(words, fields) => words.iter().map(|word| (&word[..], *fields)).collect(),
+            Clause::Phrase(phrase, fields) => phrase.terms.iter().map(|word| (&word[..], *fields)).collect(),
             _ => self.children().iter().flat_map(Self::words).collect(),
         }
     }

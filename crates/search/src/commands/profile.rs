@@ -92,7 +92,7 @@ fn measure(node: &Node, searcher: Searcher<'_>, host: &dyn QueryHost, part: &mut
         Clause::Word(word, _) => ("TEXT", word.clone()),
         Clause::Pattern(pattern, _) if matches!(pattern.kind, PatternKind::Fuzzy(_)) => ("FUZZY", pattern.text.clone()),
         Clause::Pattern(pattern, _) => ("PATTERN", pattern.text.clone()),
-        Clause::Phrase(words, _) => ("PHRASE", words.join(&b' ')),
+        Clause::Phrase(phrase, _) => ("PHRASE", phrase.terms.join(&b' ')),
         Clause::And(_) => ("INTERSECT", Vec::new()),
         Clause::Or(_) => ("UNION", Vec::new()),
         Clause::Not(_) => ("NOT", Vec::new()),

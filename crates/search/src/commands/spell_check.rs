@@ -16,9 +16,10 @@ use resp::{Protocol, Reply};
 use super::options::QueryOptions;
 use super::part::{PartReader, PartWriter};
 use super::view::{catalog, with_searcher};
+use crate::analysis::is_split;
 use crate::arguments::OptionValues;
 use crate::catalog::WordSet;
-use crate::error::shown;
+use crate::error::{shown, unsupported};
 
 pub(super) const SPELL_CHECK: Query = Query { collect, write };
 
@@ -66,6 +67,9 @@ fn collect(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records:
         let mut part = PartWriter::default();
         part.count(searcher.count_seen(&searcher.index.live)?);
         for (word, fields) in query.filter.words() {
+            if is_split(word, searcher.language) {
+                return Err(unsupported("spell checking of Chinese"));
+            }
             let is_known = searcher.has_word(word, &request.excluded)?;
             let suggestions = match is_known {
                 true => BTreeMap::new(),

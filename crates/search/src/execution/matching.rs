@@ -11,8 +11,9 @@ use module_api::Outcome;
 use roaring::{MultiOps, RoaringBitmap};
 
 use super::expansion::expand;
-use super::proximity::are_near;
+use super::proximity::{Span, are_near};
 use super::{DOCUMENT_STEPS, Searcher};
+use crate::analysis::{Language, Phrase, is_split, tokens};
 use crate::definition::FieldMask;
 use crate::error::over_limit;
 use crate::index::text::{Occurrence, TermId, is_stem};
@@ -45,6 +46,8 @@ pub(super) enum MatchKind<'a> {
     Range,
     Not,
     All(Vec<Match<'a>>),
+    /// The terms of Chinese text, which counts as one word of this width.
+    Characters(Vec<Match<'a>>, u32),
     Any(Vec<Match<'a>>),
 }
 
@@ -55,20 +58,15 @@ impl<'a> Searcher<'a> {
         let (documents, kind) = match &node.clause {
             Clause::Nothing => (Cow::Owned(RoaringBitmap::new()), MatchKind::Not),
             Clause::All => (everything()?, MatchKind::Everything),
-            Clause::Word(word, fields) => {
-                self.terms(self.word_terms(word, *fields, node.phonetic)?, *fields, false, within)?
-            }
+            Clause::Word(word, fields) => self.word(word, *fields, node.phonetic, within)?,
             Clause::Pattern(pattern, fields) => {
                 let terms = expand(&self.index.text.ids, pattern, |term| !is_stem(term), self.budget)?;
                 self.terms(terms.into_iter().copied().collect(), *fields, true, within)?
             }
-            Clause::Phrase(words, fields) => self.phrase(words, *fields, node.proximity, within)?,
+            Clause::Phrase(phrase, fields) => self.phrase(phrase, *fields, node.proximity, within)?,
             Clause::And(children) => self.intersection(children, node.proximity, within)?,
             Clause::Or(children) => {
-                let children =
-                    children.iter().map(|child| self.evaluate(child, within)).collect::<Outcome<Vec<_>>>()?;
-                self.spend_on(children.iter().map(|child| child.documents.len()).sum())?;
-                (Cow::Owned(children.iter().map(|child| &*child.documents).union()), MatchKind::Any(children))
+                self.any(children.iter().map(|child| self.evaluate(child, within)).collect::<Outcome<_>>()?)?
             }
             Clause::Not(child) => {
                 (Cow::Owned(&*everything()? - &*self.evaluate(child, within)?.documents), MatchKind::Not)
@@ -125,7 +123,7 @@ impl<'a> Searcher<'a> {
             Clause::Nothing => 0,
             Clause::Keys(keys) => keys.len() as u64,
             Clause::Word(word, _) => of_word(word),
-            Clause::Phrase(words, _) => words.iter().map(|word| of_word(word)).min().unwrap_or(0),
+            Clause::Phrase(phrase, _) => phrase.terms.iter().map(|word| of_word(word)).min().unwrap_or(0),
             Clause::Tags(at, tags)
                 if let ValueIndex::Tag(index) = field(at)
                     && tags.iter().all(|tag| tag.kind == PatternKind::Exact) =>
@@ -142,6 +140,11 @@ impl<'a> Searcher<'a> {
             Clause::Not(_) | Clause::Optional(_) | Clause::All => u64::MAX,
             _ => u64::from(self.index.id_count()),
         }
+    }
+
+    fn any(self, children: Vec<Match<'a>>) -> Outcome<(Cow<'a, RoaringBitmap>, MatchKind<'a>)> {
+        self.spend_on(children.iter().map(|child| child.documents.len()).sum())?;
+        Ok((Cow::Owned(children.iter().map(|child| &*child.documents).union()), MatchKind::Any(children)))
     }
 
     fn intersection(
@@ -170,7 +173,7 @@ impl<'a> Searcher<'a> {
 
     fn phrase(
         self,
-        words: &[Vec<u8>],
+        Phrase { terms: words, width }: &Phrase,
         fields: FieldMask,
         proximity: Proximity,
         within: Within<'_>,
@@ -189,16 +192,15 @@ impl<'a> Searcher<'a> {
             Ok(Match { documents, weight: 1.0, kind: MatchKind::Terms(terms(word), fields, false) })
         };
         let children = words.iter().map(word).collect::<Outcome<Vec<_>>>()?;
+        let (slop, is_in_order) = (proximity.slop.unwrap_or(0), proximity.is_in_order.unwrap_or(true));
         let documents = match &children[..] {
             [only] => only.documents.clone(),
-            _ => Cow::Owned(self.near(
-                &candidates,
-                &children,
-                proximity.slop.unwrap_or(0),
-                proximity.is_in_order.unwrap_or(true),
-            )?),
+            _ => Cow::Owned(self.near(&candidates, &children, slop, is_in_order)?),
         };
-        Ok((documents, MatchKind::All(children)))
+        match width.filter(|_| slop == 0 && is_in_order) {
+            Some(width) => Ok((documents, MatchKind::Characters(children, width))),
+            None => Ok((documents, MatchKind::All(children))),
+        }
     }
 
     /// The documents in which the words of these nodes are near enough to each other.
@@ -210,20 +212,46 @@ impl<'a> Searcher<'a> {
         is_in_order: bool,
     ) -> Outcome<RoaringBitmap> {
         self.filter(documents, |id| {
-            let words: Vec<Vec<u32>> = children.iter().filter_map(|child| child.positions(self, id)).collect();
-            let position_count: usize = words.iter().map(Vec::len).sum();
-            self.budget.spend(children.len() * (DOCUMENT_STEPS + position_count / 8))?;
-            Ok(are_near(&words, slop, is_in_order))
+            let words: Vec<Vec<Span>> = children.iter().filter_map(|child| child.spans(self, id)).collect();
+            let span_count: usize = words.iter().map(Vec::len).sum();
+            let spend = || self.budget.spend(children.len() * (DOCUMENT_STEPS + span_count / 8));
+            are_near(&words, slop, is_in_order, spend)
         })
     }
 
-    /// The word itself, and its expansions.
-    fn word_terms(self, word: &[u8], fields: FieldMask, phonetic: Option<bool>) -> Outcome<Vec<TermId>> {
-        let expanded = self.expanders.terms(&self.index.definition, word, fields, phonetic);
+    /// Finds a word and its expansions. Those that an index has as Chinese characters are phrases.
+    fn word(
+        self,
+        word: &[u8],
+        fields: FieldMask,
+        phonetic: Option<bool>,
+        within: Within<'_>,
+    ) -> Outcome<(Cow<'a, RoaringBitmap>, MatchKind<'a>)> {
+        let definition = &self.index.definition;
+        let expanded = self.expanders.terms(definition, word, fields, phonetic);
         self.budget.spend(expanded.len() * DOCUMENT_STEPS)?;
         // A parameter may look like the term of a stem.
         let forms = expanded.iter().map(Vec::as_slice).chain([word]).filter(|_| !is_stem(word));
-        Ok(forms.filter_map(|form| self.index.text.ids.get(form).copied()).collect())
+        let whole = forms.clone().filter(|form| !is_split(form, self.language));
+        let ids = whole.filter_map(|form| self.index.text.ids.get(form).copied()).collect();
+        let whole = self.terms(ids, fields, false, within)?;
+        if !definition.may_have_chinese(self.language) {
+            return Ok(whole);
+        }
+        let chinese = Language::chinese();
+        let split: BTreeSet<_> = forms.filter(|form| !is_stem(form) && is_split(form, chinese)).collect();
+        if split.is_empty() {
+            return Ok(whole);
+        }
+        let phrases = split.into_iter().map(|form| Phrase::of(tokens(form, &definition.stop_words, chinese), chinese));
+        let phrases = phrases.filter(|phrase| !phrase.terms.is_empty());
+        let found = phrases.map(|phrase| self.phrase(&phrase, fields, Proximity::default(), within));
+        let children = found.chain([Ok(whole)]).map(|found| {
+            let found = found.map(|(documents, kind)| Match { documents, weight: 1.0, kind })?;
+            self.built_bytes.update(|bytes| bytes + found.own_bytes());
+            self.check_built(0).map(|()| found)
+        });
+        self.any(children.collect::<Outcome<_>>()?)
     }
 
     fn terms(
@@ -388,22 +416,35 @@ impl Match<'_> {
     }
 
     pub(super) fn children(&self) -> &[Self] {
-        if let MatchKind::All(children) | MatchKind::Any(children) = &self.kind { children } else { &[] }
+        match &self.kind {
+            MatchKind::All(children) | MatchKind::Characters(children, _) | MatchKind::Any(children) => children,
+            _ => &[],
+        }
     }
 
-    /// The ascending positions of the node's words in a document. `None` if the node matches it by no word.
-    pub(super) fn positions(&self, searcher: Searcher<'_>, id: DocumentId) -> Option<Vec<u32>> {
-        let mut positions: Vec<u32> = if let MatchKind::Terms(terms, fields, _) = &self.kind {
-            let all = searcher.occurrences(id, terms).flatten();
-            all.filter(|occurrence| occurrence.is_in(*fields)).map(|occurrence| occurrence.position()).collect()
-        } else {
-            let matching = self.children().iter().filter(|child| child.documents.contains(id));
-            let mut lists = matching.filter_map(|child| child.positions(searcher, id)).peekable();
-            lists.peek()?;
-            lists.flatten().collect()
+    /// Where the node's words are in a document, in ascending order. `None` if the node matches it by no word.
+    pub(super) fn spans(&self, searcher: Searcher<'_>, id: DocumentId) -> Option<Vec<Span>> {
+        let matching = self.children().iter().filter(|child| child.documents.contains(id));
+        let mut lists = matching.filter_map(|child| child.spans(searcher, id)).peekable();
+        let mut spans: Vec<Span> = match &self.kind {
+            MatchKind::Terms(terms, fields, _) => {
+                let all = searcher.occurrences(id, terms).flatten().filter(|occurrence| occurrence.is_in(*fields));
+                all.map(|occurrence| Span { width: 1, end: occurrence.position() }).collect()
+            }
+            MatchKind::Characters(_, width) => {
+                let follow = |before: Vec<Span>, mut next: Vec<Span>| {
+                    next.retain(|span| before.binary_search(&Span { width: 1, end: span.end - 1 }).is_ok());
+                    next
+                };
+                lists.reduce(follow)?.into_iter().map(|last| Span { width: *width, ..last }).collect()
+            }
+            _ => {
+                lists.peek()?;
+                lists.flatten().collect()
+            }
         };
-        positions.sort_unstable();
-        Some(positions)
+        spans.sort_unstable();
+        Some(spans)
     }
 
     pub(super) fn collect_terms(&self, all: &mut BTreeSet<TermId>) {

@@ -1,36 +1,68 @@
-//! Checks whether words are near enough to each other. Each word is a list of ascending positions.
+//! Checks whether words are near enough to each other. Each word is a list of ascending spans.
 
-/// Whether the words occur with at most `slop` other words between them.
-pub(super) fn are_near(words: &[Vec<u32>], slop: u32, is_in_order: bool) -> bool {
-    match words {
-        [] | [_] => true,
-        _ if is_in_order => are_near_in_order(words, slop),
-        _ => are_near_in_any_order(words, slop),
+use module_api::Outcome;
+
+/// Where a document has a word. A Chinese word takes one position for each character, and any other word one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Span {
+    pub(super) width: u32,
+    /// The last position.
+    pub(super) end: u32,
+}
+
+impl Span {
+    /// The position before the first.
+    fn before(self) -> i64 {
+        i64::from(self.end) - i64::from(self.width)
     }
 }
 
-fn is_tight(first: u32, last: u32, count: usize, slop: u32) -> bool {
-    u64::from(last - first) < u64::from(slop) + count as u64
+/// Whether the words occur with at most `slop` other words between them. Each combination of the widths that the words
+/// have is tried on its own, after a call of `spend`.
+pub(super) fn are_near(
+    words: &[Vec<Span>],
+    slop: u32,
+    is_in_order: bool,
+    spend: impl Fn() -> Outcome,
+) -> Outcome<bool> {
+    if words.len() < 2 || words.iter().any(Vec::is_empty) {
+        return spend().map(|()| words.len() < 2);
+    }
+    let fit = if is_in_order { fit_in_order } else { fit_in_any_order };
+    let mut rests: Vec<&[Span]> = words.iter().map(Vec::as_slice).collect();
+    loop {
+        spend()?;
+        let chosen: Vec<&[Span]> = rests.iter().copied().map(narrowest).collect();
+        let length_max = i64::from(slop) + chosen.iter().map(|spans| i64::from(spans[0].width)).sum::<i64>();
+        if fit(chosen, length_max) {
+            return Ok(true);
+        }
+        let Some(at) = rests.iter().position(|rest| narrowest(rest).len() < rest.len()) else { return Ok(false) };
+        rests[at] = &rests[at][narrowest(rests[at]).len()..];
+        rests.iter_mut().zip(words).take(at).for_each(|(rest, word)| *rest = word);
+    }
 }
 
-fn are_near_in_order(words: &[Vec<u32>], slop: u32) -> bool {
-    let mut rests: Vec<&[u32]> = words[1..].iter().map(Vec::as_slice).collect();
+fn narrowest(spans: &[Span]) -> &[Span] {
+    &spans[..spans.partition_point(|span| span.width == spans[0].width)]
+}
+
+fn fit_in_order(mut words: Vec<&[Span]>, length_max: i64) -> bool {
     words[0].iter().any(|&first| {
-        let last = rests.iter_mut().try_fold(first, |previous, rest| {
-            *rest = &rest[rest.partition_point(|position| *position <= previous)..];
+        let last = words[1..].iter_mut().try_fold(first, |previous, rest| {
+            *rest = &rest[rest.partition_point(|span| span.before() < i64::from(previous.end))..];
             rest.first().copied()
         });
-        last.is_some_and(|last| is_tight(first, last, words.len(), slop))
+        last.is_some_and(|last| i64::from(last.end) - first.before() <= length_max)
     })
 }
 
-/// Moves a window over the positions: its first word always advances.
-fn are_near_in_any_order(words: &[Vec<u32>], slop: u32) -> bool {
-    let mut rests: Vec<&[u32]> = words.iter().map(Vec::as_slice).collect();
-    while rests.iter().all(|rest| !rest.is_empty()) {
-        let last = rests.iter().map(|rest| rest[0]).max().unwrap_or(0);
-        let first = rests.iter_mut().min_by_key(|rest| rest[0]).expect("there are two words");
-        if is_tight(first[0], last, words.len(), slop) {
+/// Moves a window over the spans: its first word always advances.
+fn fit_in_any_order(mut words: Vec<&[Span]>, length_max: i64) -> bool {
+    while words.iter().all(|rest| !rest.is_empty()) {
+        let end = words.iter().map(|rest| rest[0].end).max().unwrap_or(0);
+        let first = words.iter_mut().min_by_key(|rest| rest[0].before()).expect("there are two words");
+        if i64::from(end) - first[0].before() <= length_max {
             return true;
         }
         *first = &first[1..];

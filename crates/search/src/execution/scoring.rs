@@ -4,7 +4,7 @@ use aggregation::Value;
 use module_api::Outcome;
 
 use super::matching::{Match, MatchKind};
-use super::proximity::least_distance;
+use super::proximity::{Span, least_distance};
 use super::{DOCUMENT_STEPS, Hit, Searcher};
 use crate::error::{bad_query, shown};
 use crate::index::DocumentId;
@@ -132,7 +132,9 @@ impl<'a> Scoring<'a> {
             }
             MatchKind::Everything | MatchKind::Range => self.leaf(id, 1.0, None),
             MatchKind::Not => 0.0,
-            MatchKind::All(_) => children.map(|child| self.node(child, id)).sum::<Outcome<f64>>()?,
+            MatchKind::All(_) | MatchKind::Characters(..) => {
+                children.map(|child| self.node(child, id)).sum::<Outcome<f64>>()?
+            }
             MatchKind::Any(_) => {
                 children.try_fold(0.0, |sum, child| self.node(child, id).map(|score| any(sum, score)))?
             }
@@ -160,7 +162,12 @@ impl<'a> Scoring<'a> {
     /// How far apart the words of a query are in a document; at least 1.
     fn slop(&self, root: &Match<'_>, id: DocumentId) -> f64 {
         let matching: Vec<_> = root.children().iter().filter(|child| child.documents.contains(id)).collect();
-        let words: Vec<_> = matching.iter().filter_map(|child| child.positions(self.searcher, id)).collect();
+        let ends = |spans: Vec<Span>| {
+            let mut ends = Vec::from_iter(spans.iter().map(|span| span.end));
+            ends.sort_unstable();
+            ends
+        };
+        let words: Vec<_> = matching.iter().filter_map(|child| child.spans(self.searcher, id)).map(ends).collect();
         let distances = words.windows(2).map(|pair| f64::from(least_distance(&pair[0], &pair[1])));
         match distances.map(|distance| distance * distance).sum::<f64>().sqrt().trunc() {
             distance if distance >= 1.0 => distance,

@@ -55,10 +55,10 @@ impl Printer<'_> {
             Clause::All => self.line("<WILDCARD>"),
             Clause::Word(word, fields) => self.word(word, *fields, node.phonetic),
             Clause::Pattern(found, fields) => self.line(&(self.modifier(*fields) + &pattern(found))),
-            Clause::Phrase(words, fields) => {
+            Clause::Phrase(phrase, fields) => {
                 let modifier = self.modifier(*fields);
                 self.block(&format!("{modifier}EXACT {{"), |printer| {
-                    words.iter().for_each(|word| printer.line(&format!("{modifier}{}", text(word))));
+                    phrase.terms.iter().for_each(|word| printer.line(&format!("{modifier}{}", text(word))));
                 });
             }
             Clause::And(_) => self.block("INTERSECT {", children),

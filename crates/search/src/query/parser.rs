@@ -11,7 +11,7 @@ use module_api::{Error, Outcome};
 
 use super::scanner::{Scanner, Text, TextKind, Token};
 use super::{Clause, Grammar, Node, Pattern, PatternKind, Query};
-use crate::analysis::{Language, StopWords, lowercase, tokens, unescape};
+use crate::analysis::{Language, Phrase, StopWords, is_split, lowercase, tokens, unescape};
 use crate::definition::FieldMask;
 use crate::error::{over_limit, shown, syntax, unsupported};
 
@@ -206,12 +206,14 @@ impl<'a> Parser<'a> {
         if word.is_empty() {
             return self.empty_text().map(Some);
         }
-        if is_split(&word, self.grammar.language) {
-            return self.phrase_of(&word, self.grammar.language);
+        let Grammar { definition, language, stop_words, .. } = self.grammar;
+        let mut is_stop_word = !is_parameter && stop_words.contains(&word);
+        if definition.may_have_chinese(language) && is_split(&word, Language::chinese()) {
+            let piece_count = tokens(&word, stop_words, Language::chinese()).count();
+            self.count_terms(piece_count)?;
+            is_stop_word |= piece_count == 0 && language.is_chinese();
         }
-        let in_chinese = self.in_chinese_keys(&word)?;
-        let is_stop_word = !is_parameter && self.grammar.stop_words.contains(&word);
-        Ok(combine((!is_stop_word).then(|| Clause::Word(word, self.fields).into()), in_chinese, true))
+        Ok((!is_stop_word).then(|| Clause::Word(word, self.fields).into()))
     }
 
     fn phrase(&mut self, text: Text<'a>) -> Outcome<Option<Node>> {
@@ -245,19 +247,19 @@ impl<'a> Parser<'a> {
     }
 
     fn phrase_of(&mut self, text: &[u8], language: Language) -> Outcome<Option<Node>> {
-        let all: Vec<_> = tokens(text, self.grammar.stop_words, language).take(TERMS_MAX + 1).collect();
-        self.count_terms(all.len())?;
-        // A pair has the character before it too.
-        let skipped = usize::from(all.get(1).is_some_and(|second| second.pair.is_some()));
-        let words: Vec<_> =
-            all.into_iter().skip(skipped).map(|token| token.pair.unwrap_or(token.word).into_owned()).collect();
-        Ok((!words.is_empty()).then(|| Clause::Phrase(words, self.fields).into()))
+        let of = |stop_words| Phrase::of(tokens(text, stop_words, language).take(TERMS_MAX + 2), language);
+        let phrase = of(self.grammar.stop_words);
+        // A document keeps the stop words that it has written without spaces.
+        let unspaced = phrase.width.map(|_| of(StopWords::NONE)).filter(|all| *all != phrase);
+        self.count_terms(unspaced.as_ref().unwrap_or(&phrase).terms.len())?;
+        let node = |phrase: Phrase| (!phrase.terms.is_empty()).then(|| Clause::Phrase(phrase, self.fields).into());
+        Ok(combine(node(phrase), unspaced.and_then(node), true))
     }
 
     fn empty_text(&self) -> Outcome<Node> {
         match self.grammar.definition.text_fields(|field| field.indexes_empty) & self.fields {
             0 => Err(NEEDS_INDEXEMPTY.into()),
-            fields => Ok(Clause::Phrase(vec![Vec::new()], fields).into()),
+            fields => Ok(Clause::Phrase(Phrase { terms: vec![Vec::new()], width: None }, fields).into()),
         }
     }
 
@@ -303,13 +305,6 @@ fn negate(node: Node) -> Node {
         Node { clause: Clause::Not(inner), .. } => *inner,
         node => Clause::Not(node.into()).into(),
     }
-}
-
-/// Whether an index has this word only in pieces, as Chinese text.
-fn is_split(word: &[u8], language: Language) -> bool {
-    language.is_chinese()
-        && !word.is_ascii()
-        && tokens(word, StopWords::NONE, language).any(|token| token.range.len() < word.len())
 }
 
 /// Joins two nodes into a union or an intersection. As in Redis, at most one side of the same kind is extended.
