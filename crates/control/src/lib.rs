@@ -70,7 +70,7 @@ pub use check_report::{CheckReport, Finding, Verdict};
 pub use cluster::{Cluster, Decision, Meet, Meta, Routes, TopologyObserver, Undecided};
 pub use control_plane::{ControlPlane, ControlPlaneOptions};
 pub use failover::profile::Profile;
-pub use failover::promotion::prepare_promotion;
+pub use failover::promotion::{prepare_promotion, refuse_fenced};
 pub use failover::sentinels::{
     Votes, can_acknowledge, count_votes, has_answered, node_answers, replace_leader, sentinel_ports, take_leadership,
 };

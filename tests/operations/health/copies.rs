@@ -28,6 +28,10 @@ fn a_follower_that_differs_is_named_fenced_and_replaced() {
 
     assert_eq!(trio.nodes[odd].client().run("DEBUG SET-LOCAL order open"), Value::ok());
     admin.says("check", 5, &format!("- {name} differs from its master in at least 1 key\n    order\n"));
+    let promotion = trio.nodes[odd].client().run("REPLICAOF NO ONE");
+    assert!(promotion.is_error("ERR The replica differs"), "{promotion:?}");
+    let failover = client.run(&format!("FAILOVER TO 127.0.0.1 {}", trio.nodes[odd].port));
+    assert!(failover.is_error("ERR The replica differs"), "{failover:?}");
     admin.await_status(5, &format!("`cairn-admin resync {name}`"));
     admin.says(&format!("ok-to-stop {}", address(trio.nodes[healthy].port)), 5, "NO");
     admin.says(&format!("failover {name}"), 1, "differs from its master");
@@ -47,6 +51,7 @@ fn a_follower_that_differs_is_named_fenced_and_replaced() {
     assert_eq!(client.run("SET late 1"), Value::ok());
     trio.nodes[leader].kill();
     trio.nodes[healthy].restart();
+    assert!(trio.nodes[odd].client().run("REPLICAOF NO ONE").is_error("ERR"));
     assert_eq!(trio.write_somewhere(&[odd, healthy], &[b"SET", b"last", b"1"]).0, healthy);
     assert_eq!(trio.nodes[healthy].client().run("MGET order late").elements()[0].text(), "paid");
     trio.nodes[leader].restart();

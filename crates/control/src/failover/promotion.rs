@@ -51,6 +51,9 @@ pub(crate) fn decide_on_serving(node: &ControlPlane, replica: &Replica, status: 
     if node.failover.promotions.leadership(group) == Some(Leadership::Serving) && (!is_fenced || replica.leads()) {
         return false;
     }
+    if is_fenced {
+        node.failover.promotions.withdraw_request(group);
+    }
     let is_promotable =
         !is_fenced && (priority_in(node, group, node.id()) > 0 || has_no_alternative(node, group, replica, status));
     node.failover.promotions.lead(group, is_promotable, &node.clock) == Leadership::Interim
@@ -73,7 +76,7 @@ fn has_no_alternative(control: &ControlPlane, group: GroupId, replica: &Replica,
             && topology.is_none_or(|topology| topology.homes(ShardId(group.0)).all(answers))
 }
 
-/// Records that an operator wants this node to lead the group, whatever its priority.
+/// Records that an operator wants this node to lead the group, whatever its priority. A fenced replica ignores that.
 pub(crate) fn request_promotion(node: &ControlPlane, group: GroupId) {
     node.failover.promotions.request(group, node.clock.monotonic_ns());
 }
@@ -92,6 +95,7 @@ pub(crate) fn forget_ended_promotions(node: &ControlPlane) {
 pub async fn prepare_promotion(node: &ControlPlane, to: ReplicaId, is_named: bool) -> Result<(), NotDone> {
     let home = node.home();
     let (status, group) = (home.status(), home.group().ok_or(NotDone::NoMajority)?);
+    refuse_fenced(&home, to)?;
     let (member, transport) = status.member(to).zip(node.transport()).ok_or(NotDone::NoSuccessor)?;
     if node.network.formats.may_read_messages(member.node, PROMOTION_FORMAT) {
         // The member's priority may have become 0 since the last poll.
@@ -102,6 +106,18 @@ pub async fn prepare_promotion(node: &ControlPlane, to: ReplicaId, is_named: boo
         }
     }
     voter_set::grant_vote(node, &home, to).await
+}
+
+/// Refuses to promote the member `to` of this replica's group.
+///
+/// # Errors
+/// If the last check has fenced that member.
+pub fn refuse_fenced(replica: &Replica, to: ReplicaId) -> Result<(), NotDone> {
+    let known = replica.group().zip(replica.shard.checks.record());
+    match known.and_then(|(group, record)| record.is_fenced(group.id(), to)) {
+        Some(true) => Err("The replica differs from its master: replace its copy with cairn-admin resync".into()),
+        _ => Ok(()),
+    }
 }
 
 /// Before the node stops: transfers leadership to the voter with the best priority. Does nothing in a cluster, or

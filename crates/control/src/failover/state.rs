@@ -120,6 +120,10 @@ impl Promotions {
         self.0.lock().requested = Some((group, now_ns + REQUESTED_FOR_NS));
     }
 
+    pub(super) fn withdraw_request(&self, group: GroupId) {
+        self.0.lock().requested.take_if(|(of, _)| *of == group);
+    }
+
     /// Records that this node leads the group. The node serves clients if it is promotable, or if an operator has
     /// requested its promotion.
     pub(super) fn lead(&self, group: GroupId, is_promotable: bool, clock: &impl Clock) -> Leadership {
@@ -132,7 +136,7 @@ impl Promotions {
             tracing::warn!(
                 %group,
                 "this replica was elected, but replica-priority 0 or cluster-replica-no-failover keeps it from being promoted, \
-                 or it differs from the others: it waits for another voter. REPLICAOF NO ONE or CLUSTER FAILOVER FORCE promotes it"
+                 or it differs from the others: it waits for another voter. Unless it differs, REPLICAOF NO ONE or CLUSTER FAILOVER FORCE promotes it"
             );
         }
         leadership

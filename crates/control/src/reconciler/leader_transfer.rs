@@ -29,7 +29,7 @@ use shard::Replica;
 
 use crate::cluster::Cluster;
 use crate::control_plane::ControlPlane;
-use crate::failover::promotion::request_promotion;
+use crate::failover::promotion::{refuse_fenced, request_promotion};
 use crate::not_done::NotDone;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask;
@@ -165,6 +165,9 @@ pub(crate) async fn answer_transfer(node: Arc<ControlPlane>, group: GroupId, to:
     else {
         return Answer::Refused("Another node leads by now, ask again".to_owned());
     };
+    if let Err(why) = refuse_fenced(&replica, to) {
+        return Answer::Refused(why.to_string());
+    }
     let (status, cluster) = (replica.status(), node.cluster());
     // A replica that is about to lose its vote would have to transfer leadership again.
     if status.is_joint() || cluster.is_some_and(|cluster| !is_wanted_to_vote(cluster, group, to)) {

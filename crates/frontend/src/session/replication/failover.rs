@@ -253,6 +253,7 @@ fn begin_or_abort(node: &Arc<Service>, call: FailoverArgs) -> Result<(), ErrorLi
             if !home.status().voters.contains_key(&target.replica) && !control::chooses_voters(control) {
                 return Err("ERR FAILOVER target replica is not online.".into());
             }
+            control::refuse_fenced(&home, target.replica).map_err(|why| ErrorLine::err(why.to_string()))?;
             Some(target.replica)
         }
     };
