@@ -249,11 +249,21 @@ fn the_status_and_ckquorum_see_a_failing_vote_and_a_fenced_replica() {
     admin.await_well();
     await_quorum(true);
 
-    assert_eq!(all.servers[1].client().run("DEBUG SET-LOCAL key other"), Value::ok());
+    assert_eq!(all.servers[0].client().run("SET order paid"), Value::ok());
+    admin.says("check", 0, "copies: 3");
+    assert_eq!(all.servers[1].client().run("DEBUG SET-LOCAL order open"), Value::ok());
     admin.says("check", 5, "differs");
     await_quorum(false);
     all.servers[0].kill();
     admin.await_status(6, "has no master");
+
+    // Only the voting Sentinel has the right data now.
+    std::fs::remove_dir_all(all.servers[0].directory().join("data")).expect("the server has created it");
+    let replica = format!("replicaof 127.0.0.1 {}\n", all.servers[1].port);
+    std::fs::write(all.servers[0].directory().join(FILE), replica).expect("the test's directory is writable");
+    all.servers[0].relaunch();
+    assert_eq!(promotion::await_increment(all.servers[0].port), 1);
+    assert_eq!(all.servers[0].client().run("GET order"), Value::bulk("paid"));
 }
 
 fn lose_master(all: &mut Classic) {

@@ -94,7 +94,7 @@ pub(crate) fn inspect_members(node: &ControlPlane, group: &Group) -> Vec<(Member
 }
 
 /// Maintains the voter set as long as the node runs. While the node leads, this changes the members step by step. A
-/// vote-only node that leads transfers its leadership instead.
+/// vote-only node that leads transfers its leadership instead, if it can.
 pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
     let mut status = group.status();
     let (mut is_guarded, mut has_even_votes) = (false, false);
@@ -138,10 +138,15 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
             // check tries again.
             let home = node.home();
             let is_server = |member: &Member| !member.is_vote_only && now.voters.contains_key(&member.replica);
-            if let Some(to) = choose_successor(&node, &home, is_server) {
-                home.transfer_leadership(|member| member.replica == to).await;
+            let has_handed_over = match choose_successor(&node, &home, is_server) {
+                Some(to) => home.transfer_leadership(|member| member.replica == to).await,
+                None => false,
+            };
+            // A new server gets the data from this node, because no other may ever be able to lead.
+            let is_new = |(_, of): &(Member, MemberState)| of.is_learner && !of.is_vote_only && !of.is_lost;
+            if has_handed_over || !now.is_joint() && !inspect_members(&node, &group).iter().any(is_new) {
+                continue;
             }
-            continue;
         }
         if group.lease().holds(node.clock.monotonic_ns()) {
             take_step(&node, &group, &now, local).await;

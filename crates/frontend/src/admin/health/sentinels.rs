@@ -120,7 +120,9 @@ fn unreached_by_sentinel(node: &Service) -> Option<String> {
 /// On the master of replicated servers that Sentinels watch: how many of them are alive, if fewer than two.
 fn too_few_sentinels(node: &Service) -> Option<usize> {
     let home = node.control.home();
-    if !home.leads() || node.control.cluster().is_some() || node.config.current().sentinel_port != 0 {
+    // No Sentinel connects to a voting Sentinel.
+    let is_master = home.leads() && home.group().is_some_and(|group| !group.me().is_vote_only);
+    if !is_master || node.control.cluster().is_some() || node.config.current().sentinel_port != 0 {
         return None;
     }
     // A dead Sentinel loses its subscription at once. A hung one keeps it, but publishes nothing.
