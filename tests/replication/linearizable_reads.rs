@@ -1,12 +1,15 @@
 //! `replica-reads linearizable`: a replica answers with every acknowledged write, or with an error.
 
+use std::time::{Duration, Instant};
+
 use rustix::process::Signal;
 
 use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::trio::Trio;
-use crate::harness::{Client, Server, Value, wait_for};
+use crate::harness::{Client, Server, Value, wait_for, wire};
 
 const FLAGS: [&str; 2] = ["--replica-reads", "linearizable"];
+const START_WITHIN: Duration = Duration::from_secs(60);
 
 /// Three voters, the place of the master, and that of a replica.
 fn trio() -> (Trio, usize, usize) {
@@ -51,9 +54,52 @@ fn a_replica_without_a_master_refuses_reads_until_it_may_be_stale() {
     let mut reader = trio.nodes[replica].client();
     assert_eq!(reader.run("GET key"), Value::bulk("1"));
     trio.others(replica).into_iter().for_each(|other| trio.nodes[other].process().stop());
-    assert!(reader.run("GET key").is_error("MASTERDOWN"));
+    reader.send("GET key\r\nFUNCTION LIST\r\n".repeat(100).as_bytes()).expect("it reads");
+    let started = Instant::now();
+    (0..200).for_each(|_| assert!(reader.reply().expect("a reply").is_error("MASTERDOWN")));
+    assert!(started.elapsed() < Duration::from_secs(200), "each read has waited on its own");
     assert_eq!(reader.run("CONFIG SET replica-reads stale"), Value::ok());
     assert_eq!(reader.run("GET key"), Value::bulk("1"));
+}
+
+#[test]
+fn a_replica_without_a_master_invalidates_caches_and_ends_blocked_reads() {
+    let (mut trio, master, replica) = trio();
+    assert_eq!(trio.nodes[master].client().run("SET key 1"), Value::ok());
+    let [mut cache, mut consumer] = [(); 2].map(|()| trio.nodes[replica].client());
+    cache.run("HELLO 3");
+    assert_eq!([cache.run("CLIENT TRACKING ON"), cache.run("GET key")], [Value::ok(), Value::bulk("1")]);
+    consumer.send(b"XREAD BLOCK 0 STREAMS s 0\r\n").expect("it reads");
+    wait_for("a blocked client", || (trio.nodes[replica].info("blocked_clients") == "1").then_some(()));
+    trio.others(replica).into_iter().for_each(|other| trio.nodes[other].process().stop());
+    assert_eq!(cache.reply().expect("a push").elements(), [Value::bulk("invalidate"), Value::Null]);
+    assert!(consumer.reply().expect("a reply").is_error("MASTERDOWN"));
+}
+
+#[test]
+fn a_former_master_that_opens_its_replica_answers_with_no_old_data() {
+    let mut nodes = Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}"), "replica-reads linearizable"]);
+    let master = nodes.master_of(0, "key");
+    let (port, mut writer) = (nodes.list[master].port, Client::connect(nodes.proxy_port((master + 1) % 3)));
+    for round in 1..=4 {
+        // The next start replays these entries, and many reads arrive meanwhile.
+        (0..300).for_each(|_| assert_eq!(writer.run("SET key old"), Value::ok()));
+        nodes.list[master].kill();
+        assert_eq!(writer.run(&format!("SET key {round}")), Value::ok());
+        nodes.list[master].relaunch();
+        let mut reader = wait_for("a connection", || Client::try_connect(wire::local(port), START_WITHIN).ok());
+        let started = Instant::now();
+        let value = loop {
+            assert!(started.elapsed() < START_WITHIN, "the replica does not serve");
+            reader.run("READONLY");
+            match reader.run("GET key") {
+                Value::Error(_) => (),
+                value => break value,
+            }
+        };
+        assert_eq!(value.text(), round.to_string());
+        nodes.await_whole();
+    }
 }
 
 #[test]
@@ -70,8 +116,9 @@ fn a_key_that_is_gone_on_a_replica_is_gone_on_the_master() {
 
 #[test]
 fn a_replica_waits_for_a_transaction_across_shards() {
-    let nodes = Nodes::create_with(3, 1, &[&format!("proxy-port {FREE_PORT}"), "replica-reads linearizable"]);
+    let nodes = Nodes::create_with(6, 1, &[&format!("proxy-port {FREE_PORT}"), "replica-reads linearizable"]);
     nodes.await_whole();
+    assert_ne!(nodes.master_of(0, "{a}"), nodes.master_of(0, "{b}"));
     let mut writer = Client::connect(nodes.proxy_port(0));
     let mut readers = ["{a}", "{b}"].map(|key| (key, nodes.client(nodes.replica_of(nodes.master_of(0, key)))));
     readers.iter_mut().for_each(|(_, reader)| assert_eq!(reader.run("READONLY"), Value::ok()));

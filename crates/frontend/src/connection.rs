@@ -308,7 +308,10 @@ impl Connection {
             // its next command.
             self.refresh_limits();
         }
-        (self.exchange.barrier, self.exchange.denied) = (Barrier::Pending, None);
+        if self.exchange.barrier != Barrier::TimedOut || !matches!(next, Next::ReadBarrier) {
+            self.exchange.barrier = Barrier::Pending;
+        }
+        self.exchange.denied = None;
         self.exchange.report(self.io.node.stats.of(self.io.number));
         next
     }

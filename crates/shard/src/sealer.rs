@@ -83,6 +83,9 @@ async fn seal<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, group: raft::
                 replica.shard.changes.backlog.set_retained_bytes(node.backlog_bytes());
                 replica.shard.batches.set_in_flight_max(node.in_flight_max());
                 step_down_if_clock_is_wrong(&node, &replica);
+                if node.has_linearizable_reads() {
+                    lease::check_follower(&replica);
+                }
             }
         }
         disk::measure(&*node, &replica.shard, &group);

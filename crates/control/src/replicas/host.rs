@@ -50,6 +50,10 @@ impl ReplicaHost for ControlPlane {
         (self.resources.record_data_bytes)(self.replicas().into_iter().map(bytes).sum());
     }
 
+    fn has_linearizable_reads(&self) -> bool {
+        self.config.current().replication.has_linearizable_reads
+    }
+
     fn in_flight_max(&self) -> u32 {
         self.config.current().replication.in_flight_max
     }

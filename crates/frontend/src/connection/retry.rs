@@ -74,6 +74,14 @@ impl Connection {
             };
         }
         if forbids_stale && !replica.leads() {
+            let control = &self.io.node.control;
+            let is_opening =
+                || control.cluster().is_some() && control.replicas().iter().any(|held| Arc::ptr_eq(held, &replica));
+            if replica.group().is_none() && !is_opening() {
+                // The node has no shard, so no write is missing.
+                self.exchange.barrier = Barrier::Confirmed;
+                return;
+            }
             return self.reach_read_point(false).await;
         }
         if self.io.node.control.holds_lease(&replica)
@@ -122,6 +130,10 @@ impl Connection {
 
     /// Waits until this follower has every acknowledged write, or leads.
     pub(super) async fn reach_read_point(&mut self, advances_clock: bool) {
+        if self.exchange.barrier == Barrier::TimedOut {
+            self.exchange.denied = Some(MASTERDOWN);
+            return;
+        }
         let (replica, control) = (&self.session.replica, &self.io.node.control);
         let reaching = async {
             while !replica.leads() {
@@ -137,7 +149,7 @@ impl Connection {
         match tokio::time::timeout(SHARD_TIMEOUT, reaching).await {
             Ok(barrier) => self.exchange.barrier = barrier,
             Err(_) if self.session.client.is_backend() => self.session.proxy.stop_request(),
-            Err(_) => self.exchange.denied = Some(MASTERDOWN),
+            Err(_) => (self.exchange.barrier, self.exchange.denied) = (Barrier::TimedOut, Some(MASTERDOWN)),
         }
     }
 

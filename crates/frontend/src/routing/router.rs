@@ -55,10 +55,12 @@ pub(crate) fn route(
         }
     }
     let here = routing_snapshot.replica(route.shard);
+    // Until its group is open, a replica has only a part of its data, and does not know whether it is fenced.
+    let may_follow = |replica: &Replica| {
+        stale && routing_snapshot.home() == Some(route.shard) && (is_about_channels || replica.group().is_some())
+    };
     // Check the local replica BEFORE the view: a new leader knows that it leads before the view does.
-    if let Some(replica) =
-        here.filter(|replica| replica.leads() || stale && routing_snapshot.home() == Some(route.shard))
-    {
+    if let Some(replica) = here.filter(|replica| replica.leads() || may_follow(replica)) {
         return Routed::Here(Arc::clone(replica));
     }
     // The replica knows a newer leader than the view does, so do not redirect clients to the older one.

@@ -69,6 +69,8 @@ pub(crate) enum Barrier {
     Confirmed,
     /// This follower has applied a read point with this time of its leader.
     ReadPoint(u64),
+    /// This follower got no read point in time. The other pending reads do not wait again.
+    TimedOut,
 }
 
 impl<'a> ReadAccess<'a> {
@@ -85,6 +87,10 @@ impl<'a> ReadAccess<'a> {
             guard: None,
             reads: 0,
         }
+    }
+
+    pub(super) fn forbids_stale(&self) -> bool {
+        self.forbids_stale
     }
 
     /// Returns a new random seed for the next command.
@@ -108,7 +114,7 @@ impl<'a> ReadAccess<'a> {
             ServingState::Leading => ReadRight::Unconfirmed,
             _ if shard.checks.is_fenced() => ReadRight::Unconfirmed,
             _ if matches!(barrier, Barrier::ReadPoint(_)) => ReadRight::Fresh,
-            _ if forbids_stale && replica.group().is_some() => ReadRight::Unconfirmed,
+            _ if forbids_stale && (!confirmed || replica.group().is_some()) => ReadRight::Unconfirmed,
             _ if shard.role.may_read_older_data() && !confirmed => ReadRight::Unconfirmed,
             _ if barrier == Barrier::Pending && replica.must_catch_up() => ReadRight::Unconfirmed,
             ServingState::Following | ServingState::Leaderless | ServingState::Awaiting => ReadRight::Stale,

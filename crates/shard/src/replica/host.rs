@@ -36,4 +36,6 @@ pub trait ReplicaHost: Send + Sync + 'static {
     fn backlog_bytes(&self) -> u64;
     /// `raft-max-inflight-entries`.
     fn in_flight_max(&self) -> u32;
+    /// `replica-reads linearizable`.
+    fn has_linearizable_reads(&self) -> bool;
 }

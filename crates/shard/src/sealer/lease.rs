@@ -1,7 +1,8 @@
-//! Invalidates client-side caches when the leader loses its lease.
+//! Invalidates client-side caches when the leader loses its lease, or a follower with linearizable reads its leader.
 
 use std::sync::atomic::Ordering;
 
+use crate::refusals::MASTERDOWN;
 use crate::replica::Replica;
 
 /// Whether clients use CLIENT TRACKING on this leader, so that [`check`] must be called often.
@@ -17,4 +18,16 @@ pub(super) fn check(replica: &Replica, now_ns: u64) {
     if is_lease_lost && !was_lease_lost {
         replica.shard.changes.report_all_changed();
     }
+}
+
+/// On a follower that has lost contact: invalidates all client-side caches and ends the blocked reads, because it may
+/// miss writes. The sealer calls this once a second if reads must be linearizable.
+pub(super) fn check_follower(replica: &Replica) {
+    if replica.leads() || replica.is_in_touch() {
+        return;
+    }
+    if replica.shard.interest().keys {
+        replica.shard.changes.report_all_changed();
+    }
+    replica.shard.unblock_follower_reads(MASTERDOWN);
 }

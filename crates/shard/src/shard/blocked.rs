@@ -244,8 +244,17 @@ impl Shard {
 
     /// Unblocks all clients with this error, because the cluster is down.
     pub fn unblock_all(&self, why: &str) {
+        self.unblock_matching(why, |_| true);
+    }
+
+    /// Unblocks the reads that may wait on a follower, with this error.
+    pub(crate) fn unblock_follower_reads(&self, why: &str) {
+        self.unblock_matching(why, |command| command.stale);
+    }
+
+    fn unblock_matching(&self, why: &str, matches: impl Fn(&BlockedCommand) -> bool) {
         if self.blocked.is_any() {
-            let dismissed = self.blocked.with(|blocked| blocked.dismiss(|_| true));
+            let dismissed = self.blocked.with(|blocked| blocked.dismiss(matches));
             self.batches.deliver_each(dismissed.iter().map(|command| (command.route, command.not_run(why))));
         }
     }

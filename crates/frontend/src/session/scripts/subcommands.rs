@@ -1,12 +1,14 @@
 //! The subcommands of SCRIPT, and FUNCTION KILL.
 
+use std::ops::ControlFlow;
+
 use commands::{ScriptCommand, Spec};
 use resp::{Arguments, Reply};
 use shard::{BUSY, NO_SCRIPT, Replica};
 
 use super::functions::about_functions;
 use super::on_replica::{has_replica_script, is_on_replica, load_on_replica};
-use super::{check_flush, refuse};
+use super::{check_flush, refuse, right_for_script};
 use crate::client::registry::Client;
 use crate::service::Service;
 use crate::session::{Exchange, Next, ReadAccess, Session};
@@ -46,6 +48,14 @@ impl Session {
         }
         if exchange.must_wait() {
             return Next::Replies;
+        }
+        if let ScriptCommand::Exists | ScriptCommand::Show | ScriptCommand::FunctionList | ScriptCommand::FunctionDump =
+            command
+            && reading.forbids_stale()
+            && !self.proxy.is_proxy_client()
+            && let ControlFlow::Break(next) = right_for_script(&self.node, &self.replica, reading, exchange)
+        {
+            return next;
         }
         if let ScriptCommand::Exists | ScriptCommand::Show = command {
             if let Some(why) = exchange.denied.take() {
