@@ -47,6 +47,7 @@
 //! | `first` and `last` in TS.REVRANGE | follow the direction of the scan | follow time |
 //! | EMPTY at the ends of a range | omits the buckets, except for `twa` | reports those between two samples |
 //! | The neighbours of a bucket, for `twa` | may be samples that fail a filter | are the nearest numbers that pass |
+//! | A late or deleted sample in the source of a `twa` rule | changes its own bucket | also changes the neighbours |
 //! | A time series that is named like an option | is refused | works |
 //! | FT.SUGADD, FT.SUGDEL, and RESTORE of suggestions | fail | run |
 

@@ -7,7 +7,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::aggregator::{Aggregator, PreciseAggregator, State};
+use crate::aggregator::{Aggregator, Kind, PreciseAggregator, State};
 use crate::rule::Rule;
 use crate::series::Series;
 use crate::time_weighted::TimeWeighted;
@@ -19,6 +19,8 @@ pub(crate) enum Change {
     Add(Sample),
     /// The new result of an earlier bucket.
     Replace(Sample),
+    /// The new result of a bucket whose neighbour has changed. It counts only if the destination has that bucket.
+    Amend(Sample),
     Remove(RangeInclusive<u64>),
 }
 
@@ -70,6 +72,23 @@ impl Rule {
                 self.reopen(source, start);
             } else {
                 *self = Self::new(&self.destination, self.aggregator.kind, self.buckets);
+            }
+        }
+        changes
+    }
+
+    /// For `twa`: follows a change of these times in the nearest buckets around them, which interpolate to their edges.
+    pub(crate) fn renew_neighbours(&mut self, source: &Series, times: &RangeInclusive<u64>) -> Vec<Change> {
+        if self.aggregator.kind != Kind::Twa {
+            return Vec::new();
+        }
+        let (start, end) = (self.buckets.around(*times.start()).0, self.buckets.around(*times.end()).1);
+        let mut changes = Vec::new();
+        for neighbour in [source.number_before(start), source.number_from(end)].into_iter().flatten() {
+            match self.buckets.around(neighbour.time).0 {
+                time if time < source.retained_from() => (),
+                time if self.open == Some(time) => self.reopen(source, time),
+                time => changes.extend(self.recompute(source, time).map(Change::Amend)),
             }
         }
         changes

@@ -64,9 +64,7 @@ fn samples_behave_as_a_sorted_map_and_load_as_they_were_saved() {
 
 #[test]
 fn a_rule_keeps_its_destination_equal_to_an_aggregation_of_its_source() {
-    for (seed, kind) in
-        (0..150).filter_map(|seed| Some((seed, Kind::of_number(seed % 15).filter(|kind| *kind != Kind::Twa)?)))
-    {
+    for (seed, kind) in (0..150).filter_map(|seed| Some((seed, Kind::of_number(seed % 15)?))) {
         let mut random = Random::new(seed);
         let buckets = Buckets { duration: 1 + random.bits() % 30, alignment: random.bits() % 50 };
         let (mut source, mut rule, mut destination) = (Series::new(), Rule::new(b"", kind, buckets), BTreeMap::new());
@@ -76,19 +74,23 @@ fn a_rule_keeps_its_destination_equal_to_an_aggregation_of_its_source() {
             let changes: Vec<Change> = if random.below(10) == 0 {
                 let times = time..=time + random.bits() % 40;
                 source.samples.remove(&times);
-                rule.remove(&source, &times, last)
+                rule.remove(&source, &times, last).into_iter().chain(rule.renew_neighbours(&source, &times)).collect()
             } else {
                 let is_append = source.samples.last().is_none() || time > last;
                 source.put(Sample { time, value });
-                if is_append { rule.append(&source, Sample { time, value }) } else { rule.update(&source, time) }
-                    .into_iter()
-                    .collect()
+                if is_append {
+                    Vec::from_iter(rule.append(&source, Sample { time, value }))
+                } else {
+                    let own = rule.update(&source, time);
+                    own.into_iter().chain(rule.renew_neighbours(&source, &(time..=time))).collect()
+                }
             };
             for change in changes {
                 match change {
                     Change::Add(sample) | Change::Replace(sample) => {
                         destination.insert(sample.time, sample.value);
                     }
+                    Change::Amend(sample) => drop(destination.entry(sample.time).and_modify(|old| *old = sample.value)),
                     Change::Remove(times) => destination.retain(|time, _| !times.contains(time)),
                 }
             }

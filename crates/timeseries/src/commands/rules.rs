@@ -143,7 +143,10 @@ fn apply(keyspace: &mut Keyspace, context: &Context, key: &[u8], change: &Change
             keyspace.notify(context, EventClass::Module, "ts.add:dest", key);
         }
         Change::Replace(sample) => destination.put(*sample),
+        Change::Amend(sample) if destination.samples.count(&(sample.time..=sample.time)) > 0 => {
+            destination.put(*sample);
+        }
         Change::Remove(times) if destination.samples.count(times) > 0 => destination.samples.remove(times),
-        Change::Remove(_) => (),
+        Change::Amend(_) | Change::Remove(_) => (),
     }
 }

@@ -1,6 +1,6 @@
 //! The commands that create a series, change its options, and add or delete samples.
 
-use keyspace::{Context, EventClass, Keyspace, parse_integer};
+use keyspace::{Context, EventClass, Keyspace, Semantics, parse_integer};
 use module_api::{Args, Outcome};
 use resp::Reply;
 
@@ -113,7 +113,13 @@ pub(super) fn delete(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Con
     let count = found.samples.count(&times);
     if count > 0 {
         let remove = |series: &mut Series| series.samples.remove(&times);
-        rules::change(keyspace, context, key, remove, |rule, source| rule.remove(source, &times, last_time))?;
+        rules::change(keyspace, context, key, remove, |rule, source| {
+            let mut changes = rule.remove(source, &times, last_time);
+            if context.semantics >= Semantics::V3 {
+                changes.extend(rule.renew_neighbours(source, &times));
+            }
+            changes
+        })?;
     }
     keyspace.notify(context, EventClass::Module, "ts.del", key);
     reply.count(count);
@@ -136,10 +142,18 @@ fn add_sample(
         Err(Rejection::Duplicate) => return Err(DUPLICATE.into()),
     };
     let is_append = found.samples.last().is_none_or(|last| last.time < sample.time);
+    let follows_nan = found.samples.last().is_some_and(|last| last.value.is_nan());
     let put = |series: &mut Series| series.put(sample);
-    rules::change(keyspace, context, key, put, |rule, source| match is_append {
-        true => rule.append(source, sample),
-        false => rule.update(source, sample.time),
+    // A bucket that a NaN has ended gets its line to the next number only now.
+    let has_neighbours = context.semantics >= Semantics::V3 && (!is_append || follows_nan);
+    rules::change(keyspace, context, key, put, |rule, source| {
+        let own = if is_append { rule.append(source, sample) } else { rule.update(source, sample.time) };
+        let neighbours = has_neighbours.then(|| rule.renew_neighbours(source, &(sample.time..=sample.time)));
+        let neighbours = neighbours.unwrap_or_default();
+        if !neighbours.is_empty() {
+            context.differs_on_redis.set(Some("Redis does not recompute the neighbours of a twa bucket"));
+        }
+        own.into_iter().chain(neighbours)
     })?;
     Ok(sample.time.cast_signed())
 }
