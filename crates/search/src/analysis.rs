@@ -213,9 +213,23 @@ impl Phrase {
 
 /// Whether an index has this word only in pieces, as Chinese text.
 pub(crate) fn is_split(word: &[u8], language: Language) -> bool {
-    language.is_chinese()
-        && !word.is_ascii()
-        && tokens(word, StopWords::NONE, language).any(|token| token.range.len() < word.len())
+    language.is_chinese() && !word.is_ascii() && {
+        let text = escape(word);
+        tokens(&text, StopWords::NONE, language).any(|token| token.range.len() < text.len())
+    }
+}
+
+/// The parts of a word between Chinese punctuation and spaces.
+pub(crate) fn chinese_words(word: &[u8]) -> Vec<Vec<u8>> {
+    let (mut words, mut end) = (Vec::<Vec<u8>>::new(), None);
+    for token in tokens(&escape(word), StopWords::NONE, Language::chinese()) {
+        match words.last_mut().filter(|_| end == Some(token.range.start)) {
+            Some(last) => last.extend(&*token.word),
+            None => words.push(token.word.into_owned()),
+        }
+        end = Some(token.range.end);
+    }
+    words
 }
 
 /// The first byte of U+2000 in UTF-8. In Chinese text, each character from there on is a piece of its own.
@@ -254,6 +268,12 @@ pub(crate) fn is_word_byte(byte: u8) -> bool {
 
 fn is_escapable(byte: u8) -> bool {
     byte.is_ascii_punctuation() || byte.is_ascii_whitespace()
+}
+
+/// A word as a text writes it.
+pub(crate) fn escape(word: &[u8]) -> Vec<u8> {
+    let needs_backslash = |byte: u8| is_escapable(byte) && !is_word_byte(byte);
+    word.iter().flat_map(|&byte| needs_backslash(byte).then_some(b'\\').into_iter().chain([byte])).collect()
 }
 
 /// Removes the backslashes before punctuation and white space.

@@ -94,6 +94,8 @@ pub(super) fn substring(arguments: &[Value]) -> Outcome<Value> {
     let from_end = |count: i64, size: usize| if count < 0 { size as i64 + count } else { count };
     let start = usize::try_from(from_end(offset, text.len()));
     let rest = start.ok().and_then(|start| text.get(start..)).unwrap_or_default();
+    // Redis documents -1 as the whole rest, although it drops the last byte.
+    let length = if length == -1 { i64::MAX } else { length };
     Ok(Value::text(&rest[..from_end(length, rest.len()).clamp(0, rest.len() as i64) as usize]))
 }
 

@@ -55,7 +55,8 @@ fn functions() {
         format("%s%% %s %s %s", 1.5, upper(@s), lower(@s), upper(1)) => 1.5% HELLO hello (null)
         format("%s") => Not enough arguments for format
         format("%d", 1) => Unknown format specifier passed
-        substr(@s, -4, -1) => ell
+        substr(@s, -4, -1) => ello
+        substr(@s, -4, -2) => el
         substr(@s, -5, inf) => Hello
         strlen(substr(@s, -6, 2)) + strlen(substr(@s, -inf, -inf)) => 0
         contains("aabaabaab", "aabaab") * 10 + contains(@s, "") => 26

@@ -13,7 +13,7 @@ use roaring::{MultiOps, RoaringBitmap};
 use super::expansion::expand;
 use super::proximity::{Span, are_near};
 use super::{DOCUMENT_STEPS, Searcher};
-use crate::analysis::{Language, Phrase, is_split, tokens};
+use crate::analysis::{Language, Phrase, escape, is_split, tokens};
 use crate::definition::FieldMask;
 use crate::error::over_limit;
 use crate::index::text::{Occurrence, TermId, is_stem};
@@ -243,7 +243,8 @@ impl<'a> Searcher<'a> {
         if split.is_empty() {
             return Ok(whole);
         }
-        let phrases = split.into_iter().map(|form| Phrase::of(tokens(form, &definition.stop_words, chinese), chinese));
+        let phrases =
+            split.into_iter().map(|form| Phrase::of(tokens(&escape(form), &definition.stop_words, chinese), chinese));
         let phrases = phrases.filter(|phrase| !phrase.terms.is_empty());
         let found = phrases.map(|phrase| self.phrase(&phrase, fields, Proximity::default(), within));
         let children = found.chain([Ok(whole)]).map(|found| {

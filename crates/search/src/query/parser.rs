@@ -11,7 +11,7 @@ use module_api::{Error, Outcome};
 
 use super::scanner::{Scanner, Text, TextKind, Token};
 use super::{Clause, Grammar, Node, Pattern, PatternKind, Query};
-use crate::analysis::{Language, Phrase, StopWords, is_split, lowercase, tokens, unescape};
+use crate::analysis::{Language, Phrase, StopWords, chinese_words, escape, is_split, lowercase, tokens, unescape};
 use crate::definition::FieldMask;
 use crate::error::{over_limit, shown, syntax, unsupported};
 
@@ -207,13 +207,15 @@ impl<'a> Parser<'a> {
             return self.empty_text().map(Some);
         }
         let Grammar { definition, language, stop_words, .. } = self.grammar;
-        let mut is_stop_word = !is_parameter && stop_words.contains(&word);
-        if definition.may_have_chinese(language) && is_split(&word, Language::chinese()) {
-            let piece_count = tokens(&word, stop_words, Language::chinese()).count();
-            self.count_terms(piece_count)?;
-            is_stop_word |= piece_count == 0 && language.is_chinese();
+        let fields = self.fields;
+        let node =
+            |word: Vec<u8>| (is_parameter || !stop_words.contains(&word)).then(|| Clause::Word(word, fields).into());
+        if !definition.may_have_chinese(language) || !is_split(&word, Language::chinese()) {
+            return Ok(node(word));
         }
-        Ok((!is_stop_word).then(|| Clause::Word(word, self.fields).into()))
+        self.count_terms(tokens(&escape(&word), StopWords::NONE, Language::chinese()).count())?;
+        let words = if language.is_chinese() { chinese_words(&word) } else { vec![word] };
+        Ok(words.into_iter().map(node).fold(None, |all, next| combine(all, next, false)))
     }
 
     fn phrase(&mut self, text: Text<'a>) -> Outcome<Option<Node>> {
