@@ -58,12 +58,6 @@ pub(crate) fn is_outvoted(replica: &Replica) -> bool {
     differing.filter(|(follower, is_fenced)| !is_fenced && replica.hears(*follower)).count() > 1
 }
 
-/// Whether the last check has left open who is right: a replica differs, and is not fenced.
-fn is_disputed(replica: &Replica, group: GroupId) -> bool {
-    let record = replica.shard.checks.record().filter(|record| record.group == group);
-    record.iter().flat_map(|record| &record.differing).any(|(_, is_fenced)| !is_fenced)
-}
-
 /// On the leader: whether the last check may blame the wrong replicas. It has only told who differs from its leader,
 /// so a dispute is compared again whenever the leader or the voters have changed.
 pub(crate) fn is_outdated(node: &ControlPlane, replica: &Replica, group: GroupId) -> bool {
@@ -71,7 +65,7 @@ pub(crate) fn is_outdated(node: &ControlPlane, replica: &Replica, group: GroupId
         let lineup = Some(Lineup::of(&replica.status()));
         node.checks.with(group, |led| led.compared == lineup)
     };
-    is_disputed(replica, group) && !is_compared()
+    replica.shard.checks.is_disputed() && !is_compared()
 }
 
 /// Why the last check has not opened a copy of sled's file, if it has not.
@@ -154,7 +148,7 @@ async fn lead(node: &ControlPlane, replica: &Replica, group: &Group) {
             Box::pin(comparison::run(node, replica, group)).await;
         } else {
             let pause = if interval.is_zero() { POLL_EVERY } else { POLL_EVERY.min(interval) };
-            let pause = if is_disputed(replica, group.id()) { POLL_DISPUTE_EVERY } else { pause };
+            let pause = if replica.shard.checks.is_disputed() { POLL_DISPUTE_EVERY } else { pause };
             tokio::select! {
                 biased;
                 () = requested => (),

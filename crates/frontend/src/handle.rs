@@ -506,7 +506,7 @@ impl Frontend {
     /// Writes the RDB file before the node stops, if `save` is set and the file lacks some changes.
     pub async fn save_at_stop(&self) {
         let has_points = !self.service.config.current().save.is_empty();
-        if has_points && self.service.is_serving() && self.service.changes_since_save() > 0 {
+        if has_points && self.service.has_data_to_save() && self.service.changes_since_save() > 0 {
             // `save_file` logs its own failure.
             drop(self.service.save_file().await);
         }

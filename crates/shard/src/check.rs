@@ -101,6 +101,7 @@ pub struct Checks {
     origin: Mutex<Origin>,
     local: OnceLock<(GroupId, ReplicaId)>,
     is_fenced: AtomicBool,
+    is_disputed: AtomicBool,
     /// Notified when a check begins.
     pub begun: Notify,
     /// Notified when the result of a check arrives, in an entry or a snapshot.
@@ -117,6 +118,12 @@ impl Checks {
     #[inline]
     pub fn is_fenced(&self) -> bool {
         self.is_fenced.load(Relaxed)
+    }
+
+    /// Whether the last check has left open who is right: a replica differs, and is not fenced.
+    #[inline]
+    pub fn is_disputed(&self) -> bool {
+        self.is_disputed.load(Relaxed)
     }
 
     /// Whether the leader has found that this replica differs, or the replica itself has when it replayed its log.
@@ -196,6 +203,8 @@ impl Checks {
 
     fn publish(&self, record: &Option<CheckRecord>) {
         self.is_fenced.store(self.verdict(record.as_ref()) == Some(true), Relaxed);
+        let of_group = record.iter().filter(|record| self.local.get().is_some_and(|(group, _)| *group == record.group));
+        self.is_disputed.store(of_group.flat_map(|record| &record.differing).any(|(_, is_fenced)| !is_fenced), Relaxed);
     }
 
     /// If the check has found that this replica differs: whether it is fenced.

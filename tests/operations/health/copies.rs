@@ -128,6 +128,37 @@ fn a_copy_of_a_wrong_master_fences_nobody_not_even_after_a_restart() {
     admin.says("check", 5, &format!("{} differs", address(trio.nodes[correct].port)));
     admin.await_status(5, "the master may be wrong");
     assert_eq!(trio.nodes[correct].client().run("GET order").text(), "paid");
+
+    // Only the disputed replica has the whole log, so it wins the election. Clients keep the data that they have seen.
+    trio.nodes[copy].kill();
+    assert_eq!(client.run("SET late 1"), Value::ok());
+    trio.nodes[leader].kill();
+    trio.nodes[copy].restart();
+    assert_eq!(trio.write_somewhere(&[correct, copy], &[b"SET", b"last", b"1"]).0, copy);
+    let name = address(trio.nodes[correct].port);
+    wait_for("a failover", || (admin.run(&format!("failover --to {name}")).0 == 0).then_some(()));
+    assert_eq!(trio.write_somewhere(&[correct, copy], &[b"SET", b"last", b"2"]).0, correct);
+}
+
+#[test]
+fn a_master_that_was_fenced_while_it_was_down_answers_no_read() {
+    let (mut trio, admin) = trio();
+    let odd = trio.leader();
+    for line in ["SET order paid", "DEBUG SET-LOCAL order open", "BGREWRITEAOF"] {
+        assert!(!trio.nodes[odd].client().run(line).is_error(""), "{line}");
+    }
+    wait_for("a snapshot", || (trio.nodes[odd].info("aof_rewrite_in_progress") == "0").then_some(()));
+    admin.says("check", 5, "order");
+    trio.nodes[odd].kill();
+    trio.write_somewhere(&trio.others(odd), &[b"SET", b"late", b"1"]);
+    admin.says("check", 5, "was not compared");
+    trio.nodes[odd].restart();
+    wait_for("the fence", || {
+        let reply = trio.nodes[odd].client().run("GET order");
+        assert!(reply.is_error(""), "{reply:?}");
+        reply.is_error(DIFFERS).then_some(())
+    });
+    assert!(trio.nodes[odd].client().run("BGSAVE").is_error(DIFFERS));
 }
 
 #[test]

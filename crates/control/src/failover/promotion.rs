@@ -4,7 +4,7 @@
 //! Elections ignore priorities, because a voter with priority 0 may hold the only complete log. If such a voter wins,
 //! it is an **interim leader**. An interim leader replicates its log and changes members, but clients do not see it as
 //! the leader. It transfers its leadership as soon as another voter can take over. So does a voter that a check has
-//! fenced.
+//! fenced, and one that differs from two others unless an operator has promoted it.
 //!
 //! A leader with priority 0 does serve clients if
 //! - an operator has promoted it (`REPLICAOF NO ONE`, `FAILOVER TO`, `CLUSTER FAILOVER`);
@@ -54,8 +54,9 @@ pub(crate) fn decide_on_serving(node: &ControlPlane, replica: &Replica, status: 
     if is_fenced {
         node.failover.promotions.withdraw_request(group);
     }
-    let is_promotable =
-        !is_fenced && (priority_in(node, group, node.id()) > 0 || has_no_alternative(node, group, replica, status));
+    let is_promotable = !is_fenced
+        && !has_undisputed_successor(node, group, replica, status)
+        && (priority_in(node, group, node.id()) > 0 || has_no_alternative(node, group, replica, status));
     node.failover.promotions.lead(group, is_promotable, &node.clock) == Leadership::Interim
 }
 
@@ -63,6 +64,20 @@ pub(crate) fn decide_on_serving(node: &ControlPlane, replica: &Replica, status: 
 pub(crate) fn is_promotable(control: &ControlPlane, group: GroupId, node: NodeId) -> bool {
     priority_in(control, group, node) > 0
         || node == control.id() && control.failover.promotions.leadership(group) == Some(Leadership::Serving)
+}
+
+/// On the leader: whether the last check has found that it differs, and a voter can take over whose data its master and
+/// another voter had. Clients have seen that data.
+fn has_undisputed_successor(node: &ControlPlane, group: GroupId, replica: &Replica, status: &Status) -> bool {
+    let Some(record) = replica.shard.checks.record() else { return false };
+    let agrees = |voter: &&Member| record.is_fenced(group, voter.replica).is_none();
+    let agreeing: Vec<&Member> = status.voters.values().filter(agrees).collect();
+    let can_lead = |voter: &&Member| {
+        is_voting_candidate(node, replica, status, voter)
+            && !replica.is_reported_unfit(voter.replica)
+            && (!status.ready || replica.hears(voter.replica))
+    };
+    agreeing.len() > 1 && agreeing.iter().all(|voter| voter.node != node.id()) && agreeing.iter().any(can_lead)
 }
 
 /// On the leader: whether no other voter can ever serve, although no server of the shard is missing.

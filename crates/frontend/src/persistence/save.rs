@@ -167,7 +167,17 @@ impl Service {
         let seconds = (now_ms / 1000).saturating_sub(self.last_save_seconds());
         let may_try = state.failed_ms.is_none_or(|failed_ms| now_ms.saturating_sub(failed_ms) > RETRY_AFTER_MS);
         let is_due = |point: &(u64, u64)| changes >= point.1.max(1) && seconds > point.0;
-        state.running_since_ms().is_none() && may_try && self.is_serving() && points.iter().any(is_due)
+        state.running_since_ms().is_none() && may_try && self.has_data_to_save() && points.iter().any(is_due)
+    }
+
+    pub(crate) fn has_data_to_save(&self) -> bool {
+        self.is_serving() && !self.has_wrong_data()
+    }
+
+    /// Whether a check has fenced the replica that a save would write. A backup job must not copy that data.
+    pub(crate) fn has_wrong_data(&self) -> bool {
+        let home = self.control.home();
+        home.shard.checks.is_fenced() && !home.leads()
     }
 }
 

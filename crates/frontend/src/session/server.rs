@@ -199,7 +199,7 @@ fn shutdown(node: &Service, arguments: Arguments<'_>, reply: &mut Reply) -> Next
         return Next::Command;
     }
     let saves = !has(b"nosave") && (has(b"save") || !node.config.current().save.is_empty());
-    if saves && node.is_serving() {
+    if saves && node.has_data_to_save() {
         return Next::Deferred(Deferred::Shutdown { is_forced: has(b"force") });
     }
     node.shutdown.request();

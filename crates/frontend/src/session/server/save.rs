@@ -49,6 +49,9 @@ pub(super) fn background_save(
             false => reply.error("ERR Background saving is currently not in progress or scheduled"),
         };
     }
+    if node.has_wrong_data() {
+        return reply.error(shard::DIFFERS);
+    }
     let begun = match saving.begin(node.clock.wall_ms()) {
         Ok(begun) => begun,
         Err(why) => return reply.error(format!("ERR {why}")),
@@ -80,6 +83,10 @@ pub(super) fn snapshot_in_background(replica: &Arc<Replica>, reply: &mut Reply) 
 
 /// Begins SAVE. The connection finishes it as a deferred command.
 pub(crate) fn begin_save(node: &Service, reply: &mut Reply) -> Next {
+    if node.has_wrong_data() {
+        reply.error(shard::DIFFERS);
+        return Next::Command;
+    }
     match node.persistence.saving.begin(node.clock.wall_ms()) {
         Ok(begun) => Next::Deferred(Deferred::Save(begun)),
         Err(why) => {
