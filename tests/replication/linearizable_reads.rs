@@ -135,3 +135,15 @@ fn a_single_server_reads_as_usual() {
     let mut client = server.client();
     assert_eq!([client.run("SET key 1"), client.run("GET key")], [Value::ok(), Value::bulk("1")]);
 }
+
+#[test]
+fn a_replica_refuses_reads_until_it_has_joined_its_master() {
+    let mut master = Server::start(&FLAGS);
+    assert_eq!(master.client().run("SET key new"), Value::ok());
+    master.process().stop();
+    let replica = Server::start(&[&FLAGS[..], &["--replicaof", &format!("127.0.0.1 {}", master.port)]].concat());
+    assert!(replica.client().run("GET key").is_error("MASTERDOWN"));
+    master.process().signal(Signal::CONT);
+    let read = || Client::try_connect(wire::local(replica.port), START_WITHIN)?.try_call(&[b"GET", b"key"]);
+    assert_eq!(wait_for("a reply", || read().ok().filter(|reply| !reply.is_error(""))), Value::bulk("new"));
+}

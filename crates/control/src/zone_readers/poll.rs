@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft::{GroupId, PeerAddress};
@@ -79,7 +78,7 @@ async fn readable_group(node: &ControlPlane, replica: &Replica) -> Option<GroupI
     if replica.leads() {
         return Some(group.id());
     }
-    if replica.shard.checks.is_fenced() || replica.shard.applied.import.is_importing.load(Ordering::Relaxed) {
+    if replica.shard.checks.is_fenced() || replica.shard.follows_source() {
         return None;
     }
     let ask = async |leader: &_, group: &_| ask_read_point(node, leader, group, false).await;

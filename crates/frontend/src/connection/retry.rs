@@ -2,7 +2,6 @@
 //! negotiation of log entry formats.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft::Clock;
@@ -18,8 +17,8 @@ const CONFIRM_AGAIN_AFTER: Duration = Duration::from_millis(5);
 /// The pause before a follower asks again for a read point.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
-const FOLLOWS_REDIS: &str =
-    "MASTERDOWN replica-reads is linearizable, but this server follows a master whose copies are asynchronous";
+const FOLLOWS_SOURCE: &str =
+    "MASTERDOWN replica-reads is linearizable, but this server has not joined its master yet, or follows Redis";
 
 /// A command that waits for a leader checks for one at least this often.
 const LEADERLESS_POLL_EVERY: Duration = Duration::from_millis(250);
@@ -67,13 +66,13 @@ impl Connection {
             };
         }
         let forbids_stale = self.forbids_stale_reads();
-        if forbids_stale && replica.shard.applied.import.is_importing.load(Ordering::Relaxed) {
+        if forbids_stale && replica.shard.follows_source() {
             return match self.session.proxy.is_for_follower() {
                 true => self.session.proxy.stop_request(),
-                false => self.exchange.denied = Some(FOLLOWS_REDIS),
+                false => self.exchange.denied = Some(FOLLOWS_SOURCE),
             };
         }
-        if forbids_stale && !replica.leads() {
+        if (forbids_stale || replica.shard.checks.is_disputed()) && !replica.leads() {
             let control = &self.io.node.control;
             let is_opening =
                 || control.cluster().is_some() && control.replicas().iter().any(|held| Arc::ptr_eq(held, &replica));

@@ -1,8 +1,6 @@
 //! Read access to a shard's data for a connection's commands. Many commands share one acquisition of the read lock, and
 //! they read only if this replica may answer.
 
-use std::sync::atomic::Ordering;
-
 use keyspace::{FETCHED_MAX, Spot};
 use parking_lot::RwLockReadGuard;
 use resp::{ArgumentRanges, parse_stored};
@@ -106,14 +104,16 @@ impl<'a> ReadAccess<'a> {
         let confirmed = barrier == Barrier::Confirmed;
         let forbids_stale = self.forbids_stale;
         *self.right.get_or_insert_with(|| match shard.role.serving_state() {
-            // The shard follows a server of Redis.
-            _ if forbids_stale && shard.applied.import.is_importing.load(Ordering::Relaxed) => ReadRight::Unconfirmed,
+            // The shard follows a server of Redis, or has yet to join its master's shard.
+            _ if forbids_stale && shard.follows_source() => ReadRight::Unconfirmed,
             ServingState::Leading if confirmed || holds_lease() && !replica.may_trail_followers() => {
                 ReadRight::Linearizable
             }
             ServingState::Leading => ReadRight::Unconfirmed,
             _ if shard.checks.is_fenced() => ReadRight::Unconfirmed,
             _ if matches!(barrier, Barrier::ReadPoint(_)) => ReadRight::Fresh,
+            // A later check may have fenced this replica.
+            _ if shard.checks.is_disputed() => ReadRight::Unconfirmed,
             _ if forbids_stale && (!confirmed || replica.group().is_some()) => ReadRight::Unconfirmed,
             _ if shard.role.may_read_older_data() && !confirmed => ReadRight::Unconfirmed,
             _ if barrier == Barrier::Pending && replica.must_catch_up() => ReadRight::Unconfirmed,
