@@ -6,6 +6,7 @@
 //! - `run` goes through the phases of a run.
 
 mod cluster_client;
+mod fresh_reads;
 mod invariants;
 mod migrations;
 mod operator;

@@ -83,7 +83,7 @@ pub fn run(mode: Mode, seed: u64, show: Option<Show>) -> Report {
         Mode::Proxy => of_cluster(cluster::Plan::draw_proxied(root)),
         Mode::Transactions => of_cluster(cluster::Plan::draw_transactions(root)),
         Mode::ReplicaReads => match seed % 4 {
-            0 => of_shard(shard::Plan::draw_replica_reads(root)),
+            0 => of_shard(shard::Plan::draw_replica_reads(root, if seed.is_multiple_of(8) { 3 } else { 5 })),
             1 => of_cluster(cluster::Plan::draw_migrations(root).with_fresh_replicas()),
             2 => of_cluster(cluster::Plan::draw_transactions(root).with_fresh_replicas()),
             _ => of_shard(shard::Plan::draw_proxied(root).with_fresh_replicas()),

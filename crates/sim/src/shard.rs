@@ -1,6 +1,7 @@
-//! Simulates one shard with one voter or three, formed by `initial-members`. Clients connect to any of them.
+//! Simulates one shard with one, three or five voters, formed by `initial-members`. Clients connect to any of them.
 
 mod divergence;
+mod fresh_reads;
 mod lost_pop;
 mod module;
 mod plan;

@@ -21,6 +21,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{self, Instant};
 
 use super::cluster_client::ClusterClient;
+use super::fresh_reads;
 use super::invariants::{self, Converged, HEARD_WITHIN, InvariantChecker, Probes, is_healthy, leader_of, meta_leader};
 use super::migrations::{Party, PlannedMove};
 use super::operator::Operator;
@@ -354,6 +355,9 @@ impl Run {
         self.live(Vec::new(), None).await?;
         // A delayed request may have locked keys since.
         self.wait_until_finished(&clients).await?;
+        if self.plan.has_fresh_replicas {
+            fresh_reads::read_during_transactions(&self.harness, self.router(fresh_reads::CLIENT, true)).await?;
+        }
         time::timeout(LIVE_WITHIN, clients.audit()).await.map_err(|_| "the last reads get no replies")?
     }
 

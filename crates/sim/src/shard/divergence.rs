@@ -53,7 +53,7 @@ impl Run {
         }
     }
 
-    async fn ask(&self, host: usize, command: Command) -> Result<Value, String> {
+    pub(super) async fn ask(&self, host: usize, command: Command) -> Result<Value, String> {
         let stream = self.harness.hosts.borrow().connect(host, CLIENT).ok_or("a running node refuses a client")?;
         let mut replies = Vec::new();
         let called = Connection::new(stream).call(&[command], REPLY_WITHIN, &mut replies).await;

@@ -38,6 +38,8 @@ pub(crate) enum Fault {
     /// A leader transfer during which the old leader receives nothing for this time, starting when another node stands
     /// for election. So the old leader does not learn that the other node leads.
     DeafTransfer(FaultTarget, u64),
+    /// The leader and one follower reach only each other for this time.
+    SplitOffLeader(u64),
 }
 
 /// Which host a fault hits.
@@ -161,13 +163,24 @@ impl Plan {
         Self { compares: true, ..plan }
     }
 
-    /// Draws the plan of a run with three voters whose followers must never answer with stale data.
-    pub(crate) fn draw_replica_reads(seed: Seed) -> Self {
-        let mut plan = Self::draw_for(3, SmallRng::seed_from_u64(seed.of("plan of a shard with fresh replicas", 0)));
+    /// Draws the plan of a run whose followers must never answer with stale data. Only with five voters can a deposed
+    /// leader keep a follower, because with three that follower has elected the next leader.
+    pub(crate) fn draw_replica_reads(seed: Seed, voters: usize) -> Self {
+        let random = SmallRng::seed_from_u64(seed.of("plan of a shard with fresh replicas", 0));
+        let mut plan = Self::draw_for(voters, random);
         if !plan.is_calm() {
             plan.draw_deaf_transfers(&mut SmallRng::seed_from_u64(seed.of("deaf transfers", 0)));
+            plan.draw_split_off_leaders(&mut SmallRng::seed_from_u64(seed.of("leaders that are split off", 0)));
         }
         plan.with_fresh_replicas()
+    }
+
+    fn draw_split_off_leaders(&mut self, random: &mut SmallRng) {
+        for _ in 0..random.random_range(1..=3) {
+            let at = Duration::from_millis(random.random_range(2000..self.length_ms()));
+            self.faults.push((at, Fault::SplitOffLeader(random.random_range(1000..2500))));
+        }
+        self.faults.sort_by_key(|(at, _)| *at);
     }
 
     pub(crate) fn with_fresh_replicas(self) -> Self {

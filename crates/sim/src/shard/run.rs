@@ -11,6 +11,7 @@
 //!
 //! - Data directories may be replaced by older copies. No acknowledged write may be lost (`stale_restore.rs`).
 //! - With `--checks`, a follower gets another value than the others, and must be fenced (`divergence.rs`).
+//! - With `--replica-reads`, a follower gets a wrong clock and is cut off, and must not lack a write (`fresh_reads.rs`).
 //! - With `--waiting` and `--scripts`, leaders are cut off while they serve the pops of blocked clients (`lost_pop.rs`).
 //! - With `--relaxed`, all hosts lose power at once. A value that WAITAOF counted on two disks must survive.
 //! - With `--relaxed`, random hosts then lose power repeatedly. In the end all replicas must be voters and equal
@@ -199,6 +200,10 @@ impl Run {
                 self.transfer_leader(host);
                 self.injector.deafen_from(self.later_term(), host, ms);
             }
+            Fault::SplitOffLeader(ms) => {
+                let pair = 1 << self.whom(FaultTarget::Leader) | 1 << self.whom(FaultTarget::Follower);
+                self.injector.inject(HostFault::Split(pair, !pair, ms));
+            }
         }
     }
 
@@ -255,9 +260,7 @@ impl Run {
                 let others = (0..self.plan.voters).filter(|host| newest.is_some_and(|leader| leader != *host));
                 others.for_each(|host| self.injector.inject(HostFault::PowerCut(host, down_ms)));
             }
-            Fault::Host(_) | Fault::Restore(..) | Fault::TransferLeader(_) | Fault::DeafTransfer(..) => {
-                unreachable!("those happen at once")
-            }
+            _ => unreachable!("the other faults happen at once"),
         }
     }
 
@@ -338,6 +341,9 @@ impl Scenario for Run {
         live.map_err(not_well)??;
         if self.restores_in_the_end() {
             time::timeout(LIVE_WITHIN, self.restore_older()).await.map_err(not_well)??;
+        }
+        if self.plan.has_fresh_replicas {
+            self.read_on_troubled_follower().await?;
         }
         if self.plan.compares {
             time::timeout(LIVE_WITHIN, self.diverge()).await.map_err(not_well)??;
