@@ -175,7 +175,7 @@ fn the_master_may_not_stop_while_its_successor_takes_no_new_client() {
     admin.await_well();
     let mut client = trio.nodes[trio.others(leader)[0]].client();
     assert_eq!(client.run("CONFIG SET maxclients 1"), Value::ok());
-    admin.await_status(5, "could not connect there after a failover");
+    admin.await_status(5, "accepts no more connections");
     admin.says(&stop, 5, "NO");
     assert_eq!(client.run("CONFIG SET maxclients 100"), Value::ok());
     admin.await_well();

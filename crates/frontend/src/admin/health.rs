@@ -267,6 +267,8 @@ fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
     Problem { is_outage: leads && !matches!(fault, DiskFault::Unwritable(_)), ..problem("disk", text, advice) }
 }
 
+const NO_CONNECTIONS: &str = "clients could not connect there after a failover";
+
 /// The nodes without which the shard would take no writes although it kept its majority, and why, as far as the
 /// settings and the clients of this node decide that.
 pub(super) fn needed_nodes(node: &Service, replica: &Arc<Replica>) -> Option<(Vec<NodeId>, &'static str)> {
@@ -283,7 +285,7 @@ pub(super) fn needed_nodes(node: &Service, replica: &Arc<Replica>) -> Option<(Ve
             return Some((vec![leader.node], "CLIENT PAUSE there would hold back writes after a failover"));
         }
         if may_lead && why_no_connections(node).is_some() {
-            return Some((vec![leader.node], "clients could not connect there after a failover"));
+            return Some((vec![leader.node], NO_CONNECTIONS));
         }
         let why = "min-replicas-to-write there needs more replicas than a failover leaves";
         return required.filter(|required| may_lead && *required > left_count).map(|_| (vec![leader.node], why));
@@ -316,14 +318,13 @@ fn of_availability(node: &Service, replica: &Arc<Replica>) -> Option<Problem> {
         };
         Problem { is_outage: true, ..problem("leader", text, advice) }
     } else {
-        let (_, why) = needed_nodes(node, replica).filter(|_| replica.shard.applied.serves_any())?;
+        // The node reports once that it accepts no connections, and not for each shard.
+        let (_, why) = needed_nodes(node, replica)
+            .filter(|(_, why)| *why != NO_CONNECTIONS && replica.shard.applied.serves_any())?;
         let role = if replica.leads() { "leads" } else { "has a replica of" };
         let text = format!("{role} shard {}, which one failure would stop: {why}", short_id(&id));
-        let advice = match why_no_connections(node).filter(|_| !replica.leads()) {
-            _ if is_paused(node) => "wait, or send CLIENT UNPAUSE",
-            Some(advice) => advice,
-            None => "change that setting, or add a replica",
-        };
+        let advice =
+            if is_paused(node) { "wait, or send CLIENT UNPAUSE" } else { "change that setting, or add a replica" };
         Problem { allows_restart: true, ..problem("member", text, advice) }
     };
     Some(Problem { shard: id, ..found })
