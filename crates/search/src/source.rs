@@ -191,7 +191,8 @@ fn number(value: JsonValue<'_>) -> Option<f64> {
 
 fn json_vectors(matches: &[JsonValue<'_>], space: Space) -> Result<Vec<Vector>, Unfit> {
     let vector = |value: &JsonValue<'_>| {
-        let numbers: Vec<f64> = value.elements().map(number).collect::<Option<_>>().ok_or("Invalid vector element")?;
+        let element = |value| number(value).filter(|number| space.holds(*number));
+        let numbers: Vec<f64> = value.elements().map(element).collect::<Option<_>>().ok_or("Invalid vector element")?;
         let (expected, count) = (space.dimensions, numbers.len());
         space
             .of_numbers(&numbers)

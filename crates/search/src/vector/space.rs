@@ -103,15 +103,18 @@ impl Space {
         Some(Vector { bytes, sketch, hash, norm })
     }
 
-    /// Rounds numbers to the element type. `None` if their count is wrong, or one is out of the range of an integer type.
-    pub(crate) fn of_numbers(&self, numbers: &[f64]) -> Option<Vector> {
-        let fits = |number: &f64| match self.element_type {
+    /// Whether a number is in the range of the element type, if that is an integer.
+    pub(crate) fn holds(&self, number: f64) -> bool {
+        match self.element_type {
             ElementType::Int8 => (-128.0..=127.0).contains(&number.round()),
             ElementType::Uint8 => (0.0..=255.0).contains(&number.round()),
             _ => true,
-        };
-        (numbers.len() == self.dimensions && numbers.iter().all(fits))
-            .then(|| self.of_blob(&self.element_type.encode(numbers)))?
+        }
+    }
+
+    /// Rounds numbers to the element type. `None` if their count is wrong.
+    pub(crate) fn of_numbers(&self, numbers: &[f64]) -> Option<Vector> {
+        (numbers.len() == self.dimensions).then(|| self.of_blob(&self.element_type.encode(numbers)))?
     }
 
     /// The distance by the metric. A NaN is positive, so that `total_cmp` puts it last.
