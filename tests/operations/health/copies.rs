@@ -113,14 +113,17 @@ fn a_copy_of_a_wrong_master_fences_nobody_not_even_after_a_restart() {
     assert_eq!(client.run("SET order paid"), Value::ok());
     admin.says("check", 0, "copies: 3");
     assert_eq!(client.run("DEBUG SET-LOCAL order open"), Value::ok());
-    assert!(client.run("BGREWRITEAOF").text().contains("started"));
-    wait_for("a snapshot", || (trio.nodes[leader].info("aof_rewrite_in_progress") == "0").then_some(()));
-    snapshot(&trio.nodes[leader]);
-    trio.nodes[copy].kill();
-    fs::remove_dir_all(data(&trio.nodes[copy])).unwrap();
-    trio.nodes[copy].restart();
-    wait_for("a copy", || (trio.nodes[copy].client().run("GET order").text() == "open").then_some(()));
-    admin.await_well();
+    // While the leader still has its whole log, a fresh replica replays that instead.
+    wait_for("a copy of the snapshot", || {
+        assert!(client.run("BGREWRITEAOF").text().contains("started"));
+        wait_for("a snapshot", || (trio.nodes[leader].info("aof_rewrite_in_progress") == "0").then_some(()));
+        snapshot(&trio.nodes[leader]);
+        trio.nodes[copy].kill();
+        fs::remove_dir_all(data(&trio.nodes[copy])).unwrap();
+        trio.nodes[copy].restart();
+        admin.await_well();
+        (trio.nodes[copy].client().run("GET order").text() == "open").then_some(())
+    });
     trio.nodes[copy].kill();
     trio.nodes[copy].restart();
     admin.await_well();
