@@ -270,7 +270,7 @@ fn is_escapable(byte: u8) -> bool {
     byte.is_ascii_punctuation() || byte.is_ascii_whitespace()
 }
 
-/// A word as a text writes it.
+/// The inverse of [`unescape`]: puts a backslash before each separator in a word.
 pub(crate) fn escape(word: &[u8]) -> Vec<u8> {
     let needs_backslash = |byte: u8| is_escapable(byte) && !is_word_byte(byte);
     word.iter().flat_map(|&byte| needs_backslash(byte).then_some(b'\\').into_iter().chain([byte])).collect()

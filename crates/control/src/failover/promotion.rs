@@ -4,7 +4,7 @@
 //! Elections ignore priorities, because a voter with priority 0 may hold the only complete log. If such a voter wins,
 //! it is an **interim leader**. An interim leader replicates its log and changes members, but clients do not see it as
 //! the leader. It transfers its leadership as soon as another voter can take over. So does a voter that a check has
-//! fenced, and one that differs from two others unless an operator has promoted it.
+//! fenced. A voter that differs from two others does so too, unless an operator has promoted it.
 //!
 //! A leader with priority 0 does serve clients if
 //! - an operator has promoted it (`REPLICAOF NO ONE`, `FAILOVER TO`, `CLUSTER FAILOVER`);
@@ -66,8 +66,8 @@ pub(crate) fn is_promotable(control: &ControlPlane, group: GroupId, node: NodeId
         || node == control.id() && control.failover.promotions.leadership(group) == Some(Leadership::Serving)
 }
 
-/// On the leader: whether the last check has found that it differs, and a voter can take over whose data its master and
-/// another voter had. Clients have seen that data.
+/// On the leader: whether it differed in the last check while two or more voters agreed, and one of those can take
+/// over. Clients have seen their data.
 fn has_undisputed_successor(node: &ControlPlane, group: GroupId, replica: &Replica, status: &Status) -> bool {
     let Some(record) = replica.shard.checks.record() else { return false };
     let agrees = |voter: &&Member| record.is_fenced(group, voter.replica).is_none();

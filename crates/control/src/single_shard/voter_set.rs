@@ -142,7 +142,7 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
                 Some(to) => home.transfer_leadership(|member| member.replica == to).await,
                 None => false,
             };
-            // A new server gets the data from this node, because no other may ever be able to lead.
+            // The other voters may never be able to lead. So admit a new server, which can.
             let is_new = |(_, of): &(Member, MemberState)| of.is_learner && !of.is_vote_only && !of.is_lost;
             if has_handed_over || !now.is_joint() && !inspect_members(&node, &group).iter().any(is_new) {
                 continue;

@@ -54,7 +54,8 @@ impl Connection {
         self.settings.replication.has_linearizable_reads || self.session.proxy.is_for_follower()
     }
 
-    /// Passes a read barrier. A leader without a lease confirms its leadership with its group. A follower that led
+    /// Passes a read barrier. A follower needs a read point if stale reads are forbidden, or a check is disputed.
+    /// A leader without a lease confirms its leadership with its group. A follower that led
     /// until recently asks the leader for a read index. Any other follower only catches up with its own log. In a
     /// cluster, a read whose replica loses the leadership meanwhile is routed again instead of being refused.
     pub(super) async fn confirm_reading(&mut self) {

@@ -251,7 +251,7 @@ impl<'a> Parser<'a> {
     fn phrase_of(&mut self, text: &[u8], language: Language) -> Outcome<Option<Node>> {
         let of = |stop_words| Phrase::of(tokens(text, stop_words, language).take(TERMS_MAX + 2), language);
         let phrase = of(self.grammar.stop_words);
-        // A document keeps the stop words that it has written without spaces.
+        // In Chinese, the index keeps a stop word that touches another word.
         let unspaced = phrase.width.map(|_| of(StopWords::NONE)).filter(|all| *all != phrase);
         self.count_terms(unspaced.as_ref().unwrap_or(&phrase).terms.len())?;
         let node = |phrase: Phrase| (!phrase.terms.is_empty()).then(|| Clause::Phrase(phrase, self.fields).into());

@@ -1,4 +1,4 @@
-//! Invalidates client-side caches when the leader loses its lease, or a follower with linearizable reads its leader.
+//! Invalidates client-side caches when a replica may miss writes: a leader without a lease, or a cut-off follower.
 
 use std::sync::atomic::Ordering;
 
