@@ -15,6 +15,17 @@ fn spoil(server: &Server, directive: &str) {
     std::fs::write(&file, format!("{text}{directive} outdated\n")).expect("the test's directory is writable");
 }
 
+fn with_password(further: &str) -> Server {
+    let flags = format!("--requirepass secret {further}");
+    Server::launch(CAIRN, free_port(), Directory::new(), flags.split_whitespace().map(str::to_owned).collect())
+}
+
+/// Calls a server of [`with_password`].
+fn call(server: &Server, words: &[&[u8]]) -> Option<Value> {
+    let mut client = Client::try_connect(wire::local(server.port), TIMEOUT).ok()?;
+    client.try_call(&[b"AUTH", b"secret"]).and_then(|_| client.try_call(words)).ok()
+}
+
 #[test]
 fn the_status_of_both_masters_has_what_the_sentinels_know() {
     let _room = Room::take(4);
@@ -46,14 +57,7 @@ fn the_status_of_both_masters_has_what_the_sentinels_know() {
 #[test]
 fn a_replica_with_an_outdated_masterauth_stops_the_empty_master_with_its_own_password() {
     let _room = Room::take(2);
-    let launch = |further: &str| {
-        let flags = format!("--cluster-secret shared --requirepass secret --masterauth secret {further}");
-        Server::launch(CAIRN, free_port(), Directory::new(), flags.split_whitespace().map(str::to_owned).collect())
-    };
-    let call = |server: &Server, words: &[&[u8]]| {
-        let mut client = Client::try_connect(wire::local(server.port), TIMEOUT).ok()?;
-        client.try_call(&[b"AUTH", b"secret"]).and_then(|_| client.try_call(words)).ok()
-    };
+    let launch = |further: &str| with_password(&format!("--cluster-secret shared --masterauth secret {further}"));
     let mut first = launch("");
     let second = launch(&format!("--replicaof 127.0.0.1 {}", first.port));
     wait_for("the replica", || call(&first, &[b"INFO"]).filter(|info| info.text().contains("state=online")));
@@ -223,4 +227,54 @@ fn the_peer_port_of_a_server_that_has_started_empty_serves_no_sidecar() {
     let sidecar = Server::launch(CAIRN, free_port(), Directory::new(), flags.split(' ').map(str::to_owned).collect());
     assert!(wait_for("a reply", || ask(sidecar.port, "SET key 1")).is_error(""));
     assert_eq!(server.client().run("EXISTS key"), Value::Integer(0));
+}
+
+#[test]
+fn a_superseded_master_without_masterauth_joins_with_its_own_password() {
+    let _room = Room::take(3);
+    let mut first = with_password("");
+    let second = with_password(&format!("--masterauth secret --replicaof 127.0.0.1 {}", first.port));
+    let copies = |from: &Server, to: &Server, value: &str| {
+        wait_for("a write", || call(from, &[b"SET", b"key", value.as_bytes()]).filter(|reply| *reply == Value::ok()));
+        wait_for("its copy", || call(to, &[b"GET", b"key"]).filter(|reply| *reply == Value::bulk(value)));
+    };
+    copies(&first, &second, "1");
+    copies(&first, &second, "2");
+    wipe(&mut first);
+    first.relaunch();
+    wait_for("the refusal", || call(&first, &[b"GET", b"key"]).filter(|reply| reply.is_error("MASTERDOWN")));
+    assert_eq!(call(&second, &[b"REPLICAOF", b"NO", b"ONE"]), Some(Value::ok()));
+
+    let follow = |master: &Server| call(&first, &[b"REPLICAOF", b"127.0.0.1", master.port.to_string().as_bytes()]);
+    let closed = Server::launch(CAIRN, free_port(), Directory::new(), vec!["--requirepass".into(), "another".into()]);
+    await_reply(closed.port, "PING", "NOAUTH");
+    let refusal = follow(&closed).expect("a reply");
+    assert!(refusal.is_error("ERR This server keeps its data") && refusal.text().contains("NOAUTH"), "{refusal:?}");
+    assert_eq!(follow(&second), Some(Value::ok()));
+    copies(&second, &first, "3");
+}
+
+#[test]
+fn a_member_that_follows_an_outdated_replicaof_into_another_shard_is_reported() {
+    let _room = Room::take(4);
+    let lines = || format!("{USERS}admin-port {}\n", free_port());
+    let (master, unrelated) = (start(&lines(), &[]), start(&lines(), &[]));
+    let mut member = start(&format!("{}replicaof 127.0.0.1 {}\n", lines(), master.port), &[]);
+    await_value(member.port, &await_increment(master.port).to_string());
+    let monitor = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", master.port);
+    let sentinel = start(&monitor, &["--sentinel"]);
+    await_reply(sentinel.port, &format!("SENTINEL CKQUORUM {NAME}"), "OK ");
+
+    wipe(&mut member);
+    let file = member.directory().join(FILE);
+    std::fs::write(file, format!("{}replicaof 127.0.0.1 {}\n", lines(), unrelated.port)).expect("it is the test's");
+    member.relaunch();
+    Admin::of([&master]).await_status(5, &format!("has lost the member 127.0.0.1:{} to another shard", member.port));
+    Admin::of([&unrelated]).await_status(5, &format!("is also a member in the shard of 127.0.0.1:{}", master.port));
+    wait_for("the flag", || {
+        let Value::Array(replicas) = ask(sentinel.port, &format!("SENTINEL REPLICAS {NAME}"))? else { return None };
+        let [Value::Array(fields)] = &replicas[..] else { return None };
+        let has = |part: &str| fields.iter().any(|field| field.text().contains(part));
+        (has("s_down") && has(&unrelated.port.to_string())).then_some(())
+    });
 }

@@ -359,6 +359,17 @@ impl ObservedMaster {
         })
     }
 
+    /// Whether a server replicates an unrelated master, so that clients would read other data there.
+    fn is_foreign_replica(&self, server: &Server) -> bool {
+        let has_data = |known: &Server| known.fields.data_id == self.data_id;
+        let fields = &server.fields;
+        self.servers.get(&self.master).is_some_and(|master| master.fields.is_cairn && has_data(master))
+            && fields.is_cairn
+            && fields.follows
+            && !has_data(server)
+            && !self.servers.get(&fields.master).is_some_and(has_data)
+    }
+
     fn votes(&self, now_ms: u64) -> Option<Votes> {
         let fields = &self.servers.get(&self.master).filter(|server| server.fields.is_cairn)?.fields;
         // A candidate gets only the votes that it reaches.
@@ -477,7 +488,7 @@ impl ObservedMaster {
             port: at.1,
             run_id: server.fields.run_id.clone(),
             silent_ms: server.silent_ms(now_ms),
-            is_down: server.silent_ms(now_ms) >= rules.down_after_ms,
+            is_down: server.silent_ms(now_ms) >= rules.down_after_ms || self.is_foreign_replica(server),
             is_disconnected: *at != self.master && !server.answers(now_ms),
             last_info_ms: now_ms.saturating_sub(server.last_info_ms),
             in_role_ms: now_ms.saturating_sub(server.role_since_ms.max(server.known_since_ms)),

@@ -29,6 +29,10 @@ pub enum RivalRole {
     Replica,
     /// It has stopped serving its data.
     Superseded,
+    /// It is at a member's address, but is a replica in an unrelated shard.
+    ForeignReplica,
+    /// It is the master of an unrelated shard, which has a member at this replica's address.
+    ForeignMaster,
 }
 
 impl Rival {
@@ -42,7 +46,7 @@ impl fmt::Display for Rival {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.role {
             RivalRole::Replica => write!(f, "the replica {} has the data of the former master", self.address),
-            RivalRole::Master | RivalRole::Superseded => write!(f, "{} is the master", self.address),
+            _ => write!(f, "{} is the master", self.address),
         }
     }
 }

@@ -5,6 +5,9 @@
 //! report the problem. The other server also stops serving data, unless it has replicas or an operator has chosen it.
 //! A replica that has lost its master stops only a server that has just started with an empty directory, because that
 //! replica may be long forgotten.
+//!
+//! A member that has lost its directory may also have followed an outdated `replicaof` into an unrelated shard. It keeps
+//! serving, because an operator may have moved it on purpose, and both shards report the problem.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -127,15 +130,16 @@ async fn notify(node: &ControlPlane, peer: &PeerAddress, member: Option<&Member>
         // The server may be in this very group, but on an outdated directory. It then stops.
         ask(transport, peer, &Request::Membership { group: group.id(), index: status.membership_index }).await;
     }
-    if let Some(Answer::SecondMaster { address, serves }) = answer {
-        let rival = Rival {
-            address: member.map_or(address, |member| node.client_address(member)),
-            member: member.map(|member| member.node),
-            role: if serves { RivalRole::Master } else { RivalRole::Superseded },
-        };
-        if let Some(shard) = node.single_shard() {
-            shard.conflicts.record(rival, node.clock.monotonic_ns());
-        }
+    let found = match answer {
+        Some(Answer::SecondMaster { address, serves: true }) => Some((address, RivalRole::Master)),
+        Some(Answer::SecondMaster { address, serves: false }) => Some((address, RivalRole::Superseded)),
+        Some(Answer::Node { .. }) => Some((peer.address.clone(), RivalRole::ForeignReplica)),
+        _ => None,
+    };
+    if let Some(((address, role), shard)) = found.zip(node.single_shard()) {
+        let address = member.map_or(address, |member| node.client_address(member));
+        let rival = Rival { address, member: member.map(|member| member.node), role };
+        shard.conflicts.record(rival, node.clock.monotonic_ns());
     }
     has_answered
 }
@@ -169,11 +173,16 @@ fn own_address(node: &ControlPlane, group: &Group) -> String {
 pub(crate) fn answer(node: &ControlPlane, group: GroupId, sender: String, leads: bool) -> Answer {
     let home = node.home();
     let is_other = |own: &&Group| own.id() != group && (leads || !own.id().continues(group));
-    let Some((own, shard)) = home.group().filter(is_other).filter(|_| home.leads()).zip(node.single_shard()) else {
-        return Answer::NotNow;
-    };
+    let Some((own, shard)) = home.group().filter(is_other).zip(node.single_shard()) else { return Answer::NotNow };
     let conflicts = &shard.conflicts;
     let now_ns = node.clock.monotonic_ns();
+    if !home.leads() {
+        if !leads || own.id().shares_origin(group) || node.other_nodes().is_empty() {
+            return Answer::NotNow;
+        }
+        conflicts.record(Rival { address: sender, member: None, role: RivalRole::ForeignMaster }, now_ns);
+        return Answer::Node { node: node.id(), group: Some(own.id()) };
+    }
     let role = if leads { RivalRole::Master } else { RivalRole::Replica };
     let rival = Rival { address: sender, member: None, role };
     conflicts.record(rival.clone(), now_ns);

@@ -55,7 +55,10 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
     }
     found.extend(replicas.iter().filter_map(of_replica));
     found.extend(replicas.iter().filter_map(|replica| of_availability(node, replica)));
-    found.extend(of_rival(node).or_else(|| sentinels::of_second_master(node)).or_else(|| of_source(node)));
+    let conflict = of_rival(node).or_else(|| sentinels::of_second_master(node));
+    // REPLICAOF ends a conflict, so the operator has to see why it fails.
+    let source = of_source(node).filter(|_| conflict.is_none() || source_failure(node).is_some());
+    found.extend(conflict.into_iter().chain(source));
     if leads && is_paused(node) {
         let paused =
             problem("member", "holds back writes after CLIENT PAUSE".to_owned(), "wait, or send CLIENT UNPAUSE");
@@ -113,6 +116,14 @@ fn of_rival(node: &Service) -> Option<Problem> {
     }
     let Rival { address, member, role } = control::recent_rival(&node.control)?;
     let (text, advice) = match (node.control.home().leads(), role) {
+        (_, RivalRole::ForeignReplica) => (
+            format!("has lost the member {address} to another shard, so clients read other data there"),
+            format!("to get it back, start {address} with an empty dir and with replicaof set to NODE. Otherwise run `cairn-admin remove {address}`"),
+        ),
+        (_, RivalRole::ForeignMaster) => (
+            format!("is also a member in the shard of {address}, whose clients read other data here"),
+            format!("if it belongs there, start NODE with an empty dir and with replicaof set to {address}. Otherwise run `cairn-admin remove NODE` against {address}"),
+        ),
         (true, RivalRole::Master) => (
             format!("and {address} are both masters, with different data"),
             match node.control.is_peered() || node.config.current().initial_members.is_empty() {

@@ -17,7 +17,7 @@ use resp::{Arguments, Reply};
 
 use crate::client::registry::Client;
 use crate::not_done::error_line;
-use crate::replication::source_link::{Invitation, Login, SourceLink};
+use crate::replication::source_link::{Invitation, Login, SourceLink, is_refusal};
 use crate::service::Service;
 use crate::shutdown::Restart;
 
@@ -97,8 +97,7 @@ impl Service {
     /// If `member` does not report its shard, or this server cannot join. In both cases nothing has changed.
     pub(crate) async fn join_if_left(&self, member: &Member) -> io::Result<bool> {
         let asking = async {
-            let mut link =
-                SourceLink::open(self.process.connect, member.to_string(), &Login::of(&self.config.current())).await?;
+            let mut link = self.connect_to_member(member).await?;
             let invitation = link.invitation().await?.ok_or_else(|| io::Error::other("it is no server of Cairn"))?;
             // The invitation may only just have opened that port, while the link to it still backs off.
             let until = tokio::time::Instant::now() + ANSWER_WITHIN / 2;
@@ -121,6 +120,16 @@ impl Service {
             home.shard.follow_source(self.replication.following.source().is_some());
             io::Error::other(why.to_string())
         })
+    }
+
+    /// Why `master` will never admit this superseded server. `None` if it admits it, or may do so later.
+    pub(crate) async fn refusal_to_admit(&self, master: &Member) -> Option<io::Error> {
+        let asking = async { self.connect_to_member(master).await?.invitation().await };
+        tokio::time::timeout(ANSWER_WITHIN, asking).await.ok()?.err().filter(is_refusal)
+    }
+
+    pub(crate) async fn connect_to_member(&self, member: &Member) -> io::Result<SourceLink> {
+        SourceLink::open_to_member(self.process.connect, &member.to_string(), &self.config.current()).await
     }
 
     /// Joins the shard of the server that has sent this invitation, and requests the restart that this needs.

@@ -10,7 +10,7 @@ use platform::tasks::{self, LocalFuture};
 use raft::{Member, ReplicaId};
 use tokio::time::{sleep, timeout};
 
-use crate::replication::source_link::{Login, SourceLink};
+use crate::replication::source_link::{SourceLink, is_refusal};
 use crate::service::Service;
 
 /// After this time without a message, a server looks at a member's address. Heartbeats come at least every 200 ms.
@@ -84,33 +84,8 @@ async fn notify(node: &Service, member: &Member) -> Duration {
 }
 
 async fn open_peer_port(node: &Service, member: &Member) -> io::Result<()> {
-    log_in(node, member).await?.call(&[b"SHARDJOIN", b"LISTEN"]).await?;
+    let address = node.control.client_address(member);
+    let mut link = SourceLink::open_to_member(node.process.connect, &address, &node.config.current()).await?;
+    link.call(&[b"SHARDJOIN", b"LISTEN"]).await?;
     Ok(())
-}
-
-/// Whether a server runs and would give the same error again. Any other failure may come from a restart.
-fn is_refusal(why: &io::Error) -> bool {
-    let error = why.get_ref().and_then(|inner| inner.downcast_ref::<resp_client::Error>());
-    matches!(error, Some(resp_client::Error::Refused(line)) if !line.starts_with("LOADING"))
-}
-
-/// Tries `masterauth`, and then the user `default`, with this server's own `requirepass` if it has one. `masterauth` may be
-/// only the secret of peers, may have missed a change of the password, or may belong to a user that was lost with the data.
-async fn log_in(node: &Service, member: &Member) -> io::Result<SourceLink> {
-    let settings = node.config.current();
-    let open = |login| async move {
-        SourceLink::open(node.process.connect, node.control.client_address(member), &login).await
-    };
-    let first = open(Login::of(&settings)).await;
-    let may_lack_login = match &first {
-        Ok(_) => settings.masterauth.is_empty(),
-        Err(why) => why.kind() != io::ErrorKind::ConnectionRefused,
-    };
-    let has_other_user = !Login::of(&settings).user.is_empty();
-    let password =
-        if settings.requirepass.is_empty() && has_other_user { &settings.masterauth } else { &settings.requirepass };
-    if !may_lack_login || password.is_empty() {
-        return first;
-    }
-    open(Login { user: String::new(), password: password.clone() }).await.or(first)
 }

@@ -60,6 +60,24 @@ impl SourceLink {
         Ok(link)
     }
 
+    /// Connects to a server that is, or was, in this server's shard. Tries `masterauth`, and then the user `default`
+    /// with this server's own `requirepass`. `masterauth` may be missing on a former master, may be only the secret of
+    /// peers, may have missed a change of the password, or may belong to a user that was lost with the data.
+    pub(crate) async fn open_to_member(connect: Connect, address: &str, settings: &Settings) -> io::Result<Self> {
+        let login = Login::of(settings);
+        let first = Self::open(connect, address.to_owned(), &login).await;
+        let may_lack_login = match &first {
+            Ok(_) => login.password.is_empty(),
+            Err(why) => why.kind() != io::ErrorKind::ConnectionRefused,
+        };
+        let has_other_user = settings.requirepass.is_empty() && !login.user.is_empty();
+        let password = if has_other_user { login.password } else { settings.requirepass.clone() };
+        if !may_lack_login || password.is_empty() {
+            return first;
+        }
+        Self::open(connect, address.to_owned(), &Login { user: String::new(), password }).await.or(first)
+    }
+
     pub(crate) async fn call(&mut self, words: &[&[u8]]) -> Result<Value, Error> {
         self.0.call(words).await
     }
@@ -115,10 +133,11 @@ impl SourceLink {
     pub(crate) async fn invitation(&mut self) -> io::Result<Option<Invitation>> {
         match self.call(&[b"SHARDJOIN"]).await {
             Err(Error::Refused(why)) if why.starts_with("ERR unknown command") => Ok(None),
-            Err(Error::Refused(why)) => Err(io::Error::other(format!(
-                "it refuses to add this server to its shard: {}",
-                why.trim_start_matches("ERR ")
-            ))),
+            Err(Error::Refused(why)) if why.starts_with("LOADING") => Err(io::Error::other(why)),
+            Err(Error::Refused(why)) => Err(io::Error::new(
+                io::ErrorKind::PermissionDenied,
+                format!("it refuses to add this server to its shard: {}", why.trim_start_matches("ERR ")),
+            )),
             reply => match <[String; 2]>::try_from(texts(&reply?)) {
                 Ok([peer, host]) => Ok(Some(Invitation { peer, host })),
                 Err(_) => Err(io::Error::other("its reply to SHARDJOIN is malformed")),
@@ -130,6 +149,13 @@ impl SourceLink {
     pub(crate) async fn introduce(self, settings: &Settings) -> io::Result<MasterLink<DynStream>> {
         MasterLink::introduce(self.0, settings.replication.announced_host(), settings.replica_port()).await
     }
+}
+
+/// Whether a server runs and would give the same error again. Any other failure may come from a restart.
+pub(crate) fn is_refusal(why: &io::Error) -> bool {
+    let error = why.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
+    why.kind() == io::ErrorKind::PermissionDenied
+        || matches!(error, Some(Error::Refused(line)) if !line.starts_with("LOADING"))
 }
 
 /// The elements of an array. One that is no string counts as empty.

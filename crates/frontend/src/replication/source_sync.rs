@@ -136,7 +136,10 @@ impl Service {
     /// Connects and logs in. Joins the shard of the source instead, if that is a Cairn server.
     async fn connect_to(&self, source: &Source) -> Result<SourceLink, SyncError> {
         let (settings, address) = (self.config.current(), source.address.to_string());
-        let mut link = SourceLink::open(self.process.connect, address.clone(), &Login::of(&settings)).await?;
+        let mut link = match self.control.superseded_by() {
+            Some(_) => self.connect_to_member(&source.address).await?,
+            None => SourceLink::open(self.process.connect, address.clone(), &Login::of(&settings)).await?,
+        };
         // A server with peers does not join the shard of another Cairn server. It reads that server's change feed.
         let status = self.control.home().status();
         let has_members = self.control.is_peered() && status.voters.len() + status.learners.len() != 1;

@@ -285,3 +285,14 @@ fn a_replica_is_disconnected_as_soon_as_its_link_breaks() {
     let replica = &observations.watched(1300).masters[0].replicas[0].at;
     assert!(replica.is_disconnected && !replica.is_down);
 }
+
+#[test]
+fn a_replica_of_an_unrelated_master_is_down() {
+    let mut observations = observations();
+    observations.receive(NAME, &at(1), true, Some(&info(true, "data", 3, 2)), 1100);
+    for (data, master, is_down) in [("data", 1, false), ("other", 9, true), ("copy", 1, false)] {
+        observations.receive(NAME, &at(2), false, Some(&info(false, data, 3, master)), 1200);
+        let replicas = &observations.watched(1300).masters[0].replicas;
+        assert_eq!(replicas.iter().map(|replica| replica.at.is_down).collect::<Vec<_>>(), [is_down], "{data}");
+    }
+}

@@ -70,6 +70,12 @@ pub(crate) async fn replica_of(
         Some(source) if node.is_in_own_shard(&source).await => Err(ErrorLine::err(format!(
             "{source} is this server or a member of its shard: use the address that ROLE shows"
         ))),
+        Some(source) if is_superseded => match node.refusal_to_admit(&source).await {
+            Some(why) => Err(ErrorLine::err(format!(
+                "This server keeps its data. {source}: {why}. Check the address, masteruser and masterauth"
+            ))),
+            None => node.replicate(source).await,
+        },
         Some(source) => node.replicate(source).await,
         None => become_master(node, replica, may_leave).await.map(|()| true),
     };
