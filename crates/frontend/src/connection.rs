@@ -198,7 +198,7 @@ impl Connection {
                     stays_open = self.flush(stream).await.is_ok()
                         && (matches!(next, Next::Flush) || Box::pin(self.wait_for_pause_end(stream)).await);
                 }
-                Next::ReadBarrier => Box::pin(self.confirm_reading()).await,
+                Next::ReadBarrier(obstacle) => Box::pin(self.pass_read_barrier(obstacle)).await,
                 Next::LogClock => Box::pin(self.reach_read_point(true)).await,
                 Next::OpenSlot(slot) => {
                     self.await_replies().await;
@@ -302,13 +302,13 @@ impl Connection {
         }
         // Replies that arrive later are limited where they are built.
         self.exchange.reply.set_limit(usize::MAX);
-        self.claim.take_if(|_| !matches!(next, Next::Locked(_) | Next::ReadBarrier));
+        self.claim.take_if(|_| !matches!(next, Next::Locked(_) | Next::ReadBarrier(_)));
         if self.limits.authenticated != self.session.login.is_authenticated() {
             // Refresh the limits now: otherwise a client that has just logged in would count as unauthenticated until
             // its next command.
             self.refresh_limits();
         }
-        if self.exchange.barrier != Barrier::TimedOut || !matches!(next, Next::ReadBarrier) {
+        if self.exchange.barrier != Barrier::TimedOut || !matches!(next, Next::ReadBarrier(_)) {
             self.exchange.barrier = Barrier::Pending;
         }
         self.exchange.denied = None;

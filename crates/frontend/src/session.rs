@@ -68,7 +68,7 @@ pub(crate) use limits::memory::REQUEST_BYTES_UNCHECKED;
 pub(crate) use limits::shard::{is_behind_script, is_busy_for_long};
 pub(crate) use next::{Deferred, Next};
 use proxy::ProxyState;
-pub(crate) use read_access::{Barrier, ReadAccess};
+pub(crate) use read_access::{Barrier, ReadAccess, ReadObstacle};
 use record::Recorders;
 pub(crate) use record::audit::audit_failed_connect;
 pub(crate) use rejection::too_few_replicas;

@@ -9,7 +9,7 @@ use shard::{BUSY, MASTERDOWN};
 
 use super::{Connection, SHARD_TIMEOUT};
 use crate::error_reply::LOADING;
-use crate::session::{Barrier, is_busy_for_long};
+use crate::session::{Barrier, ReadObstacle, is_busy_for_long};
 
 /// The pause before a leader retries a read barrier that has failed, perhaps because of a leader transfer.
 const CONFIRM_AGAIN_AFTER: Duration = Duration::from_millis(5);
@@ -54,36 +54,44 @@ impl Connection {
         self.settings.replication.has_linearizable_reads || self.session.proxy.is_for_follower()
     }
 
-    /// Passes a read barrier. A follower needs a read point if stale reads are forbidden, or a check is disputed.
-    /// A leader without a lease confirms its leadership with its group. A follower that led
-    /// until recently asks the leader for a read index. Any other follower only catches up with its own log. In a
-    /// cluster, a read whose replica loses the leadership meanwhile is routed again instead of being refused.
-    pub(super) async fn confirm_reading(&mut self) {
-        let replica = Arc::clone(&self.session.replica);
-        if !replica.leads() && replica.shard.checks.is_fenced() {
-            return match self.session.client.is_backend() {
-                true => self.session.proxy.stop_request(),
-                false => self.exchange.denied = Some(shard::DIFFERS),
-            };
-        }
-        let forbids_stale = self.forbids_stale_reads();
-        if forbids_stale && replica.shard.follows_source() {
-            return match self.session.proxy.is_for_follower() {
-                true => self.session.proxy.stop_request(),
-                false => self.exchange.denied = Some(FOLLOWS_SOURCE),
-            };
-        }
-        if (forbids_stale || replica.shard.checks.is_disputed()) && !replica.leads() {
-            let control = &self.io.node.control;
-            let is_opening =
-                || control.cluster().is_some() && control.replicas().iter().any(|held| Arc::ptr_eq(held, &replica));
-            if replica.group().is_none() && !is_opening() {
-                // The node has no shard, so no write is missing.
-                self.exchange.barrier = Barrier::Confirmed;
-                return;
+    /// Waits until an obstacle to reading is gone, or denies the read.
+    pub(super) async fn pass_read_barrier(&mut self, obstacle: ReadObstacle) {
+        match obstacle {
+            ReadObstacle::Fenced => self.deny_read(shard::DIFFERS),
+            ReadObstacle::FollowsSource if self.session.proxy.is_for_follower() => self.session.proxy.stop_request(),
+            ReadObstacle::FollowsSource => self.exchange.denied = Some(FOLLOWS_SOURCE),
+            // No write can be missing.
+            ReadObstacle::NoReadPoint if self.has_no_shard() => self.exchange.barrier = Barrier::Confirmed,
+            ReadObstacle::NoReadPoint => self.reach_read_point(false).await,
+            ReadObstacle::UnconfirmedLeadership => Box::pin(self.confirm_leadership()).await,
+            ReadObstacle::UnappliedEntries => {
+                if Box::pin(self.session.replica.catch_up()).await {
+                    self.exchange.barrier = Barrier::CaughtUp;
+                }
             }
-            return self.reach_read_point(false).await;
         }
+    }
+
+    /// A client gets the error. A proxy learns that the read has not run, and sends it elsewhere.
+    fn deny_read(&mut self, error: &'static str) {
+        match self.session.client.is_backend() {
+            true => self.session.proxy.stop_request(),
+            false => self.exchange.denied = Some(error),
+        }
+    }
+
+    /// Whether the session's replica has no group, and is not about to open one.
+    fn has_no_shard(&self) -> bool {
+        let (control, replica) = (&self.io.node.control, &self.session.replica);
+        let is_opening =
+            || control.cluster().is_some() && control.replicas().iter().any(|held| Arc::ptr_eq(held, replica));
+        replica.group().is_none() && !is_opening()
+    }
+
+    /// A leader without a lease confirms its leadership with its group. A follower that led until recently asks the
+    /// leader for a read index. In a cluster, a read whose replica loses the leadership meanwhile is routed again.
+    async fn confirm_leadership(&mut self) {
+        let replica = Arc::clone(&self.session.replica);
         if self.io.node.control.holds_lease(&replica)
             && replica.leads()
             && tokio::time::timeout(SHARD_TIMEOUT, replica.apply_all_committed()).await.is_ok()
@@ -92,9 +100,7 @@ impl Connection {
             return;
         }
         if !replica.leads() && !replica.shard.role.may_read_older_data() {
-            if Box::pin(replica.catch_up()).await {
-                self.exchange.barrier = Barrier::CaughtUp;
-            }
+            // The role has changed, so the next dispatch finds another obstacle, or none.
             return;
         }
         let may_reroute = self.io.node.control.cluster().is_some() && replica.leads();
@@ -123,8 +129,7 @@ impl Connection {
         match tokio::time::timeout(SHARD_TIMEOUT, confirming).await.unwrap_or(Confirmed::No) {
             Confirmed::Yes => self.exchange.barrier = Barrier::Confirmed,
             Confirmed::Elsewhere => (),
-            Confirmed::No if self.session.client.is_backend() => self.session.proxy.stop_request(),
-            Confirmed::No => self.exchange.denied = Some(if may_reroute { adapters::DOWN } else { MASTERDOWN }),
+            Confirmed::No => self.deny_read(if may_reroute { adapters::DOWN } else { MASTERDOWN }),
         }
     }
 

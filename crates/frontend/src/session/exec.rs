@@ -234,8 +234,10 @@ impl Session {
         let replica = Arc::clone(&self.replica);
         let right = reading.right(|| self.node.control.holds_lease(&replica));
         let data = self.multi.queued().is_some_and(Transaction::is_about_data);
-        if right == ReadRight::Unconfirmed && (data || !self.multi.watched().is_empty()) {
-            return Next::ReadBarrier;
+        if let ReadRight::Unconfirmed(obstacle) = right
+            && (data || !self.multi.watched().is_empty())
+        {
+            return Next::ReadBarrier(obstacle);
         }
         if reading.is_busy() {
             return Next::Busy;

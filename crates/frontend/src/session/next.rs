@@ -43,8 +43,8 @@ pub(crate) enum Next {
     Flush,
     /// Submit what is staged and await its replies; then dispatch the command again.
     Replies,
-    /// Have the group confirm that this replica may answer reads, or let a follower catch up; then dispatch the command again.
-    ReadBarrier,
+    /// Remove what keeps this replica from answering reads, or deny the read; then dispatch the command again.
+    ReadBarrier(super::ReadObstacle),
     /// On a follower: have the leader advance the log clock, because a key is due; then dispatch the command again.
     LogClock,
     /// Switch the session to this replica, which serves the command's slot; then dispatch the command again.
@@ -90,7 +90,7 @@ impl Next {
         matches!(
             self,
             Self::Replies
-                | Self::ReadBarrier
+                | Self::ReadBarrier(_)
                 | Self::LogClock
                 | Self::PauseEnd
                 | Self::Start

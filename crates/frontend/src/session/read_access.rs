@@ -37,10 +37,23 @@ pub(super) enum ReadRight {
     Fresh,
     /// Yes, with data that may be stale: the replica follows.
     Stale,
-    /// Only after a read barrier. There are three cases. A leader may have lost its leadership. A recent leader may
-    /// lack writes that it had shown to clients. A follower holds entries that may be committed but are not applied.
-    /// With `replica-reads linearizable`, any follower needs a read point. For a fenced follower the barrier fails.
-    Unconfirmed,
+    /// Not before this obstacle is gone.
+    Unconfirmed(ReadObstacle),
+}
+
+/// Why a replica may not answer reads now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReadObstacle {
+    /// A check has found that this follower differs.
+    Fenced,
+    /// Stale reads are forbidden, and the shard follows a server of Redis or has yet to join its master's shard.
+    FollowsSource,
+    /// This follower must not answer with stale data, or a later check may have fenced it.
+    NoReadPoint,
+    /// A leader may have lost its leadership, or a recent leader may lack writes that it has shown to clients.
+    UnconfirmedLeadership,
+    /// This follower holds entries that may be committed, and has not applied them.
+    UnappliedEntries,
 }
 
 impl ReadRight {
@@ -103,21 +116,21 @@ impl<'a> ReadAccess<'a> {
         let (replica, shard, barrier) = (self.replica, self.shard, self.barrier);
         let confirmed = barrier == Barrier::Confirmed;
         let forbids_stale = self.forbids_stale;
-        *self.right.get_or_insert_with(|| match shard.role.serving_state() {
-            // The shard follows a server of Redis, or has yet to join its master's shard.
-            _ if forbids_stale && shard.follows_source() => ReadRight::Unconfirmed,
-            ServingState::Leading if confirmed || holds_lease() && !replica.may_trail_followers() => {
-                ReadRight::Linearizable
-            }
-            ServingState::Leading => ReadRight::Unconfirmed,
-            _ if shard.checks.is_fenced() => ReadRight::Unconfirmed,
-            _ if matches!(barrier, Barrier::ReadPoint(_)) => ReadRight::Fresh,
-            // A later check may have fenced this replica.
-            _ if shard.checks.is_disputed() => ReadRight::Unconfirmed,
-            _ if forbids_stale && (!confirmed || replica.group().is_some()) => ReadRight::Unconfirmed,
-            _ if shard.role.may_read_older_data() && !confirmed => ReadRight::Unconfirmed,
-            _ if barrier == Barrier::Pending && replica.must_catch_up() => ReadRight::Unconfirmed,
-            ServingState::Following | ServingState::Leaderless | ServingState::Awaiting => ReadRight::Stale,
+        *self.right.get_or_insert_with(|| {
+            ReadRight::Unconfirmed(match shard.role.serving_state() {
+                _ if forbids_stale && shard.follows_source() => ReadObstacle::FollowsSource,
+                ServingState::Leading if confirmed || holds_lease() && !replica.may_trail_followers() => {
+                    return ReadRight::Linearizable;
+                }
+                ServingState::Leading => ReadObstacle::UnconfirmedLeadership,
+                _ if shard.checks.is_fenced() => ReadObstacle::Fenced,
+                _ if matches!(barrier, Barrier::ReadPoint(_)) => return ReadRight::Fresh,
+                _ if shard.checks.is_disputed() => ReadObstacle::NoReadPoint,
+                _ if forbids_stale && (!confirmed || replica.group().is_some()) => ReadObstacle::NoReadPoint,
+                _ if shard.role.may_read_older_data() && !confirmed => ReadObstacle::UnconfirmedLeadership,
+                _ if barrier == Barrier::Pending && replica.must_catch_up() => ReadObstacle::UnappliedEntries,
+                ServingState::Following | ServingState::Leaderless | ServingState::Awaiting => return ReadRight::Stale,
+            })
         })
     }
 

@@ -504,7 +504,7 @@ fn right_for_script(
         return ControlFlow::Break(refuse(why, exchange));
     }
     match reading.right(|| node.control.holds_lease(replica)) {
-        ReadRight::Unconfirmed => ControlFlow::Break(Next::ReadBarrier),
+        ReadRight::Unconfirmed(obstacle) => ControlFlow::Break(Next::ReadBarrier(obstacle)),
         _ if reading.is_busy() => ControlFlow::Break(Next::Busy),
         right => ControlFlow::Continue(right),
     }

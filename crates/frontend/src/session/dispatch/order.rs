@@ -45,7 +45,7 @@ impl Session {
     /// Adds the follow-up of an accepted command to what the connection does next, and ends the command's wait.
     #[inline]
     pub(super) fn follow_up(&mut self, follow_up: FollowUp, next: Next, exchange: &Exchange) -> Next {
-        if !matches!(next, Next::Index | Next::ReadBarrier | Next::Busy | Next::Locked(_)) {
+        if !matches!(next, Next::Index | Next::ReadBarrier(_) | Next::Busy | Next::Locked(_)) {
             self.awaits_index_since_ns = None;
         }
         match (follow_up, next) {

@@ -41,8 +41,8 @@ impl Session {
             return Next::Command;
         }
         let right = reading.right(|| self.node.control.holds_lease(&self.replica));
-        if right == ReadRight::Unconfirmed {
-            return Next::ReadBarrier;
+        if let ReadRight::Unconfirmed(obstacle) = right {
+            return Next::ReadBarrier(obstacle);
         }
         if reading.is_busy() {
             return Next::Busy;
@@ -174,8 +174,8 @@ impl Session {
             return Next::Command;
         }
         let right = reading.right(|| self.node.control.holds_lease(&self.replica));
-        if right == ReadRight::Unconfirmed {
-            return Next::ReadBarrier;
+        if let ReadRight::Unconfirmed(obstacle) = right {
+            return Next::ReadBarrier(obstacle);
         }
         if reading.is_busy() {
             return Next::Busy;
