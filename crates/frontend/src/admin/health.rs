@@ -2,6 +2,7 @@
 //! certificates. The status, the metrics and the readiness check share them.
 
 pub(crate) mod announced;
+mod availability;
 mod next_start;
 mod sentinels;
 mod warnings;
@@ -13,10 +14,11 @@ use std::time::Duration;
 use admin_api::{Problem, Warning, short_id};
 use control::{Rival, RivalRole};
 use platform::TLS_FILES_STATUS;
-use raft::{Clock as _, DiskFault, Group, Member, NodeId};
-use shard::{Replica, ReplicaHost as _, RunningScripts};
+use raft::{Clock as _, DiskFault, Group};
+use shard::{Replica, RunningScripts};
 
 use crate::service::Service;
+pub(super) use availability::needed_nodes;
 pub(super) use next_start::NextStart;
 pub(super) use sentinels::last_sentinels;
 pub(super) use warnings::warnings;
@@ -54,7 +56,7 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         found.push(problem("damage", "has writes that its master has lost".to_owned(), advice));
     }
     found.extend(replicas.iter().filter_map(of_replica));
-    found.extend(replicas.iter().filter_map(|replica| of_availability(node, replica)));
+    found.extend(replicas.iter().filter_map(|replica| availability::of_availability(node, replica)));
     let conflict = of_rival(node).or_else(|| sentinels::of_second_master(node));
     // REPLICAOF ends a conflict, so the operator has to see why it fails.
     let source = of_source(node).filter(|_| conflict.is_none() || source_failure(node).is_some());
@@ -276,69 +278,6 @@ fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
         ),
     };
     Problem { is_outage: leads && !matches!(fault, DiskFault::Unwritable(_)), ..problem("disk", text, advice) }
-}
-
-const NO_CONNECTIONS: &str = "clients could not connect there after a failover";
-
-/// The nodes without which the shard would take no writes although it kept its majority, and why, as far as the
-/// settings and the clients of this node decide that.
-pub(super) fn needed_nodes(node: &Service, replica: &Arc<Replica>) -> Option<(Vec<NodeId>, &'static str)> {
-    let (group, status) = (replica.group()?, replica.status());
-    let is_other = |member: &&Member| member.node != node.control.id() && !member.is_vote_only;
-    let required = node.config.current().replication.min_replicas();
-    if !replica.leads() {
-        let leader = status.leader.as_ref().filter(|leader| leader.node != node.control.id())?;
-        let may_lead =
-            status.voters.contains_key(&group.me().replica) && node.control.may_serve(group.id(), group.me());
-        let others = status.voters.values().chain(status.learners.values()).filter(is_other);
-        let left_count = others.filter(|member| member.node != leader.node).count();
-        if may_lead && is_paused(node) {
-            return Some((vec![leader.node], "CLIENT PAUSE there would hold back writes after a failover"));
-        }
-        if may_lead && why_no_connections(node).is_some() {
-            return Some((vec![leader.node], NO_CONNECTIONS));
-        }
-        let why = "min-replicas-to-write there needs more replicas than a failover leaves";
-        return required.filter(|required| may_lead && *required > left_count).map(|_| (vec![leader.node], why));
-    }
-    if required.is_some_and(|required| node.good_replica_count(replica) == required) {
-        let others = status.voters.values().chain(status.learners.values()).filter(is_other);
-        let all = others.map(|member| member.node).chain([node.control.id()]);
-        return Some((all.collect(), "min-replicas-to-write needs all of its replicas"));
-    }
-    let mut others = status.voters.values().filter(is_other).peekable();
-    let has_no_successor = others.peek().is_some() && others.all(|member| !node.control.may_serve(group.id(), member));
-    has_no_successor
-        .then(|| (vec![node.control.id()], "all of its replicas have priority 0 or cluster-replica-no-failover"))
-}
-
-fn of_availability(node: &Service, replica: &Arc<Replica>) -> Option<Problem> {
-    let group = replica.group()?.id();
-    let id = group.to_string();
-    let found = if node.control.is_interim_leader(group) && replica.is_in_touch() {
-        let text = format!("has won the election of shard {}, but may not serve it", short_id(&id));
-        let advice = match node.control.cluster() {
-            None => "start the other nodes; if they are lost, promote it with REPLICAOF NO ONE",
-            Some(_) if Arc::ptr_eq(replica, &node.control.home()) => {
-                "start the other nodes; if they are lost, promote it with CLUSTER FAILOVER FORCE"
-            }
-            Some(_) => {
-                "start the other nodes; if they are lost, send CLUSTER FAILOVER FORCE to a replica that `cairn-admin nodes` \
-                 lists for that shard, not to NODE. If there is none, set cluster-replica-no-failover to no"
-            }
-        };
-        Problem { is_outage: true, ..problem("leader", text, advice) }
-    } else {
-        // The node reports once that it accepts no connections, and not for each shard.
-        let (_, why) = needed_nodes(node, replica)
-            .filter(|(_, why)| *why != NO_CONNECTIONS && replica.shard.applied.serves_any())?;
-        let role = if replica.leads() { "leads" } else { "has a replica of" };
-        let text = format!("{role} shard {}, which one failure would stop: {why}", short_id(&id));
-        let advice =
-            if is_paused(node) { "wait, or send CLIENT UNPAUSE" } else { "change that setting, or add a replica" };
-        Problem { allows_restart: true, ..problem("member", text, advice) }
-    };
-    Some(Problem { shard: id, ..found })
 }
 
 fn of_replica(replica: &Arc<Replica>) -> Option<Problem> {
