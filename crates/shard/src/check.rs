@@ -126,6 +126,21 @@ impl Checks {
         self.is_disputed.load(Relaxed)
     }
 
+    /// Whether the last check has found that a member of this replica's group differs.
+    pub fn has_found_differing(&self, member: ReplicaId) -> bool {
+        self.verdict_on(member).is_some()
+    }
+
+    /// Whether the last check has fenced a member of this replica's group.
+    pub fn has_fenced(&self, member: ReplicaId) -> bool {
+        self.verdict_on(member) == Some(true)
+    }
+
+    fn verdict_on(&self, member: ReplicaId) -> Option<bool> {
+        let (group, _) = self.local.get()?;
+        self.record.lock().as_ref()?.is_fenced(*group, member)
+    }
+
     /// Whether the leader has found that this replica differs, or the replica itself has when it replayed its log.
     pub fn differs(&self) -> bool {
         let Some(record) = self.record() else { return false };

@@ -23,7 +23,7 @@ use topology::{ShardId, Standing};
 use crate::cluster::Cluster;
 use crate::control_plane::ControlPlane;
 use crate::failover::profile::DEFAULT_PRIORITY;
-use crate::failover::state::Leadership;
+use crate::failover::state::{Eligibility, Leadership};
 use crate::failover::successor::{choose_successor, priority_in};
 use crate::not_done::NotDone;
 use crate::peer::messages::{Answer, Request};
@@ -51,13 +51,16 @@ pub(crate) fn decide_on_serving(node: &ControlPlane, replica: &Replica, status: 
     if node.failover.promotions.leadership(group) == Some(Leadership::Serving) && (!is_fenced || replica.leads()) {
         return false;
     }
-    if is_fenced {
-        node.failover.promotions.withdraw_request(group);
-    }
-    let is_promotable = !is_fenced
-        && !has_undisputed_successor(node, group, replica, status)
-        && (priority_in(node, group, node.id()) > 0 || has_no_alternative(node, group, replica, status));
-    node.failover.promotions.lead(group, is_promotable, &node.clock) == Leadership::Interim
+    let is_promotable = || {
+        !has_undisputed_successor(node, replica, status)
+            && (priority_in(node, group, node.id()) > 0 || has_no_alternative(node, group, replica, status))
+    };
+    let eligibility = match is_fenced {
+        true => Eligibility::Never,
+        false if is_promotable() => Eligibility::Always,
+        false => Eligibility::OnRequest,
+    };
+    node.failover.promotions.lead(group, eligibility, &node.clock) == Leadership::Interim
 }
 
 /// Whether `node` may serve clients as the leader of a shard, as far as this node knows.
@@ -68,16 +71,15 @@ pub(crate) fn is_promotable(control: &ControlPlane, group: GroupId, node: NodeId
 
 /// On the leader: whether it differed in the last check while two or more voters agreed, and one of those can take
 /// over. Clients have seen their data.
-fn has_undisputed_successor(node: &ControlPlane, group: GroupId, replica: &Replica, status: &Status) -> bool {
-    let Some(record) = replica.shard.checks.record() else { return false };
-    let agrees = |voter: &&Member| record.is_fenced(group, voter.replica).is_none();
-    let agreeing: Vec<&Member> = status.voters.values().filter(agrees).collect();
+fn has_undisputed_successor(node: &ControlPlane, replica: &Replica, status: &Status) -> bool {
+    let differs = |voter: &&Member| replica.shard.checks.has_found_differing(voter.replica);
+    let (differing, agreeing): (Vec<&Member>, Vec<&Member>) = status.voters.values().partition(differs);
     let can_lead = |voter: &&Member| {
         is_voting_candidate(node, replica, status, voter)
             && !replica.is_reported_unfit(voter.replica)
             && (!status.ready || replica.hears(voter.replica))
     };
-    agreeing.len() > 1 && agreeing.iter().all(|voter| voter.node != node.id()) && agreeing.iter().any(can_lead)
+    differing.iter().any(|voter| voter.node == node.id()) && agreeing.len() > 1 && agreeing.iter().any(can_lead)
 }
 
 /// On the leader: whether no other voter can ever serve, although no server of the shard is missing.
@@ -128,10 +130,9 @@ pub async fn prepare_promotion(node: &ControlPlane, to: ReplicaId, is_named: boo
 /// # Errors
 /// If the last check has fenced that member.
 pub fn refuse_fenced(replica: &Replica, to: ReplicaId) -> Result<(), NotDone> {
-    let known = replica.group().zip(replica.shard.checks.record());
-    match known.and_then(|(group, record)| record.is_fenced(group.id(), to)) {
-        Some(true) => Err("The replica differs from its master: replace its copy with cairn-admin resync".into()),
-        _ => Ok(()),
+    match replica.shard.checks.has_fenced(to) {
+        true => Err("The replica differs from its master: replace its copy with cairn-admin resync".into()),
+        false => Ok(()),
     }
 }
 

@@ -97,6 +97,15 @@ pub(super) enum Leadership {
     Interim,
 }
 
+/// When an elected replica may serve clients.
+#[derive(Clone, Copy)]
+pub(super) enum Eligibility {
+    Always,
+    /// Only if an operator has requested its promotion.
+    OnRequest,
+    Never,
+}
+
 /// The groups in which this node was elected, and the promotion that an operator has requested.
 #[derive(Default)]
 pub(super) struct Promotions(Mutex<PromotionState>);
@@ -120,16 +129,15 @@ impl Promotions {
         self.0.lock().requested = Some((group, now_ns + REQUESTED_FOR_NS));
     }
 
-    pub(super) fn withdraw_request(&self, group: GroupId) {
-        self.0.lock().requested.take_if(|(of, _)| *of == group);
-    }
-
-    /// Records that this node leads the group. The node serves clients if it is promotable, or if an operator has
-    /// requested its promotion.
-    pub(super) fn lead(&self, group: GroupId, is_promotable: bool, clock: &impl Clock) -> Leadership {
+    /// Records that this node leads the group, and decides whether it serves clients. That uses up a request.
+    pub(super) fn lead(&self, group: GroupId, eligibility: Eligibility, clock: &impl Clock) -> Leadership {
         let (mut state, now_ns) = (self.0.lock(), clock.monotonic_ns());
         let request = state.requested.take_if(|(of, _)| *of == group);
-        let serves = is_promotable || request.is_some_and(|(_, until_ns)| now_ns < until_ns);
+        let serves = match eligibility {
+            Eligibility::Always => true,
+            Eligibility::OnRequest => request.is_some_and(|(_, until_ns)| now_ns < until_ns),
+            Eligibility::Never => false,
+        };
         let leadership = if serves { Leadership::Serving } else { Leadership::Interim };
         let before = state.led.insert(group, leadership);
         if !serves && before.is_none() {

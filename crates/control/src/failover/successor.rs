@@ -13,7 +13,7 @@ use crate::failover::state::HEARD_WITHIN_MS;
 /// On the leader: picks the best successor among the other members that answer and satisfy `suits`.
 pub fn choose_successor(node: &ControlPlane, replica: &Replica, suits: impl Fn(&Member) -> bool) -> Option<ReplicaId> {
     let (group, status) = (replica.group()?, replica.status());
-    let (heard_ms, record) = (group.heard_ms_ago(), replica.shard.checks.record());
+    let heard_ms = group.heard_ms_ago();
     let answers = |member: &Member| heard_ms.get(&member.replica).is_some_and(|ms| *ms <= HEARD_WITHIN_MS);
     let others = status.matched.keys().filter_map(|id| status.member(*id));
     let best = others.filter(|member| answers(member) && suits(member)).min_by_key(|member| {
@@ -25,7 +25,7 @@ pub fn choose_successor(node: &ControlPlane, replica: &Replica, suits: impl Fn(&
             is_behind,
             priority == 0,
             replica.is_reported_unfit(member.replica),
-            record.as_ref().is_some_and(|record| record.is_fenced(group.id(), member.replica).is_some()),
+            replica.shard.checks.has_found_differing(member.replica),
             is_hidden,
             priority,
             learns,
