@@ -404,7 +404,7 @@ impl Forwarder {
         Some(ShardCall {
             node,
             client: self.links.client,
-            leader,
+            target: leader,
             dialect,
             run,
             writes,

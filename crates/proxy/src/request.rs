@@ -105,8 +105,8 @@ pub(crate) struct ShardCall<'a> {
     pub(crate) node: &'a ProxyNode,
     /// The id of the proxy client.
     pub(crate) client: u64,
-    /// The node that gets the request. Only a request for a follower goes to another node than the leader.
-    pub(crate) leader: NodeId,
+    /// The node that gets the request. It is the leader, unless the request is for a follower.
+    pub(crate) target: NodeId,
     pub(crate) dialect: Dialect,
     pub(crate) run: Run,
     /// A command may write, so the request needs an id.
@@ -181,7 +181,7 @@ impl ShardCall<'_> {
     /// Sends the commands, and collects their replies. Updates `id` when the backend moves the deadline.
     async fn attempt(&self, mut id: Option<&mut RequestId>) -> Outcome {
         let (number, has_error_texts) = (self.run.number, self.dialect == Dialect::ErrorTexts);
-        let send = |request: Bytes, wait| control::send_to_backend(&self.node.control, self.leader, request, wait);
+        let send = |request: Bytes, wait| control::send_to_backend(&self.node.control, self.target, request, wait);
         let unblocking = unblock(self.ending.clone(), |is_error| {
             drop(send(Request::Unblock { number, is_error }.encode(), NETWORK_ALLOWANCE));
         });
@@ -201,7 +201,7 @@ impl ShardCall<'_> {
                 biased;
                 answer = &mut answering => answer,
                 () = &mut unblocking => unreachable!("the loop never returns"),
-                () = self.stop_waiting(self.leader, may_leave, (!is_blocked).then_some(extra)) => Err(TransportError::Lost),
+                () = self.stop_waiting(self.target, may_leave, (!is_blocked).then_some(extra)) => Err(TransportError::Lost),
             };
             let (state, mut content) = match answer {
                 Err(TransportError::Unreachable(_)) if is_first => return Outcome::without_replies(End::NotRun("")),
@@ -253,9 +253,9 @@ impl ShardCall<'_> {
         let (shard, ids) = (self.run.client_context.shard, &self.node.request_ids);
         match state {
             Progress::Gone if self.dialect > Dialect::ErrorTexts => {
-                ids.fall_back(shard, self.leader, Dialect::ErrorTexts)
+                ids.fall_back(shard, self.target, Dialect::ErrorTexts)
             }
-            Progress::NoRequestIds => ids.fall_back(shard, self.leader, Dialect::Markers),
+            Progress::NoRequestIds => ids.fall_back(shard, self.target, Dialect::Markers),
             Progress::WrongTime => ids.set_clock(shard, content.try_get_u64().unwrap_or_default()),
             Progress::Full => return End::NotRun("ERR max number of clients reached"),
             _ => return End::NotRun(""),

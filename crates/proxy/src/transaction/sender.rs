@@ -127,7 +127,7 @@ impl<'a> StepSender<'a> {
         Ok(ShardCall {
             node,
             client: self.links.client,
-            leader,
+            target: leader,
             dialect,
             run,
             writes,
