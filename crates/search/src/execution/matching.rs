@@ -101,7 +101,11 @@ impl<'a> Searcher<'a> {
                 (self.restrict(Cow::Owned(ids), within)?, MatchKind::Not)
             }
         };
-        let found = Match { documents, weight: node.weight, kind };
+        self.charge(Match { documents, weight: node.weight, kind })
+    }
+
+    /// Counts a match towards the memory of the query.
+    fn charge(self, found: Match<'a>) -> Outcome<Match<'a>> {
         self.built_bytes.update(|bytes| bytes + found.own_bytes());
         self.check_built(0).map(|()| found)
     }
@@ -247,11 +251,8 @@ impl<'a> Searcher<'a> {
             split.into_iter().map(|form| Phrase::of(tokens(&escape(form), &definition.stop_words, chinese), chinese));
         let phrases = phrases.filter(|phrase| !phrase.terms.is_empty());
         let found = phrases.map(|phrase| self.phrase(&phrase, fields, Proximity::default(), within));
-        let children = found.chain([Ok(whole)]).map(|found| {
-            let found = found.map(|(documents, kind)| Match { documents, weight: 1.0, kind })?;
-            self.built_bytes.update(|bytes| bytes + found.own_bytes());
-            self.check_built(0).map(|()| found)
-        });
+        let charge = |(documents, kind)| self.charge(Match { documents, weight: 1.0, kind });
+        let children = found.chain([Ok(whole)]).map(|found| found.and_then(charge));
         self.any(children.collect::<Outcome<_>>()?)
     }
 
