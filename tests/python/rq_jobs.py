@@ -1,7 +1,8 @@
 """rq as applications use it: jobs at once, later, behind others and again. Arguments: as `work` says, of a replicated server.
 
 Jobs are added and done until SIGTERM, also while no node leads. None may be lost. A job that a worker has taken without hearing so stays
-in the intermediate queue of rq, which reports it after a minute.
+in the intermediate queue of rq, which reports it after a minute, and the job behind it waits. If a worker misses the reply to the
+transaction that ends a job, the job behind it stays in the ready registry until rq's next maintenance. Both happen with Valkey too.
 """
 
 import datetime
@@ -67,15 +68,21 @@ def main():
                 expected |= {behind.id: 2 * number + 1, later.id: 42, again.id: "again"}
 
         def undone():
+            queue.ready_job_registry.cleanup()
             jobs = Job.fetch_many(list(expected), connection=connection)
             return {id for id, job in zip(expected, jobs) if job is None or job.return_value() != expected[id]}
 
         def are_taken(jobs):
-            return jobs <= {id.removeprefix("rq:job:") for id in queue.intermediate_queue.get_job_ids()}
+            taken = {id.removeprefix("rq:job:") for id in queue.intermediate_queue.get_job_ids()}
+            return all(id in taken or id.replace("behind", "first") in taken for id in jobs)
 
-        left = wait_for_rest(undone, are_taken)
+        try:
+            left = wait_for_rest(undone, are_taken)
+        except AssertionError:
+            print({id: connection.hmget(Job.key_for(id), "status", "retries_left") for id in undone()}, flush=True)
+            raise
         print(f"{len(expected)} jobs, stuck: {left}", flush=True)
-        assert len(left) <= WORKERS
+        assert len({id.replace("behind", "first") for id in left}) <= WORKERS
     finally:
         for worker in workers:
             worker.terminate()
