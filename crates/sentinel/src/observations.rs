@@ -31,6 +31,8 @@ const PEER_SENTINEL_DOWN_MS: u64 = 5_000;
 const EMPTY_MASTER_GRACE_MS: u64 = 10_000;
 /// A replica that still follows this long after the Sentinel has lost the master shows that the master runs.
 const LINK_NOTICED_MS: u64 = 3_000;
+/// A master reports a voter as silent within this time.
+const SILENCE_NOTICED_MS: u64 = 10_000;
 /// The maximum number of servers, and of other Sentinels, that are tracked per master.
 const SERVERS_MAX: usize = 64;
 
@@ -67,6 +69,8 @@ struct Server {
     known_since_ms: u64,
     /// The connection has broken since the last answer.
     is_gone: bool,
+    /// SENTINEL RESET has removed this voter from all replies, until it returns with the shard's data.
+    is_hidden: bool,
     /// The open connection works, but a new one fails, as after a change of the password.
     refuses_login: bool,
     /// The IP address to which the server's host name was last resolved.
@@ -164,15 +168,17 @@ impl Observations {
         self.masters.remove(name);
     }
 
-    /// Forgets a master's replicas and other Sentinels. The running replicas of a Cairn shard stay: they would be found
-    /// again, but one of them may win an election before that.
+    /// Forgets a master's replicas and other Sentinels. Those of a Cairn shard may win an election before they are found
+    /// again. So running replicas stay, and stopped voters are only hidden.
     pub(crate) fn reset(&mut self, name: &str, now_ms: u64) {
-        if let Some(of) = self.masters.get_mut(name) {
-            let is_running = |server: &Server| !server.is_gone && server.silent_ms(now_ms) < UNREACHABLE_MS;
-            let is_of_shard = |server: &Server| server.fields.is_cairn && server.fields.data_id == of.data_id;
-            of.servers.retain(|at, server| *at == of.master || is_running(server) && is_of_shard(server));
-            of.others.clear();
-        }
+        let Some(of) = self.masters.get_mut(name) else { return };
+        of.others.clear();
+        of.servers.retain(|at, server| {
+            let is_of_shard = server.fields.is_cairn && server.fields.data_id == of.data_id;
+            let is_running = !server.is_gone && server.silent_ms(now_ms) < UNREACHABLE_MS;
+            server.is_hidden = *at != of.master && !(is_of_shard && is_running);
+            !server.is_hidden || is_of_shard && server.fields.votes
+        });
     }
 
     pub(crate) fn names(&self) -> Vec<String> {
@@ -183,7 +189,8 @@ impl Observations {
     pub(crate) fn configured(&self, name: &str) -> Option<WatchedMaster> {
         let of = self.masters.get(name)?;
         let member = |(host, port): &Address| Member { host: host.clone(), port: *port };
-        let replicas = of.servers.keys().filter(|at| **at != of.master).map(member).collect();
+        let replicas = of.servers.iter().filter(|(at, server)| **at != of.master && !server.is_hidden);
+        let replicas = replicas.map(|(at, _)| member(at)).collect();
         Some(WatchedMaster { at: member(&of.master), replicas, ..of.configured.clone() })
     }
 
@@ -259,6 +266,7 @@ impl Observations {
         let mut found = Vec::new();
         if let Some(info) = info {
             server.fields = InfoFields::parse(info);
+            server.is_hidden &= server.fields.data_id != of.data_id;
             (server.last_info_ms, server.info) = (now_ms, info.to_owned());
             found.clone_from(&server.fields.replicas);
             found.extend(Some(server.fields.master.clone()).filter(|(host, port)| !host.is_empty() && *port > 0));
@@ -269,6 +277,9 @@ impl Observations {
             if of.servers.len() < SERVERS_MAX {
                 of.servers.entry(other).or_insert_with(|| Server { known_since_ms: now_ms, ..Server::default() });
             }
+        }
+        if info.is_some() && is_master && *at == of.master {
+            of.forget_removed_voters(now_ms);
         }
         of.choose_master(self.host_names, now_ms);
     }
@@ -359,13 +370,26 @@ impl ObservedMaster {
         })
     }
 
-    /// Whether a server replicates an unrelated master, so that clients would read other data there.
-    fn is_foreign_replica(&self, server: &Server) -> bool {
+    /// Stops watching the hidden servers once the master misses no voter.
+    fn forget_removed_voters(&mut self, now_ms: u64) {
+        let Some(master) = self.servers.get(&self.master).filter(|master| master.fields.silent_voter_count == 0) else {
+            return;
+        };
+        let listed = master.fields.replicas.clone();
+        let is_removed = |server: &Server| {
+            server.silent_ms(now_ms) >= SILENCE_NOTICED_MS
+                || !server.is_gone && !server.fields.is_loading && server.fields.data_id != self.data_id
+        };
+        self.servers.retain(|at, server| !server.is_hidden || listed.contains(at) || !is_removed(server));
+    }
+
+    /// Whether a server is an unrelated master or its replica, so that clients would not find their data there.
+    fn is_foreign(&self, server: &Server) -> bool {
         let has_data = |known: &Server| known.fields.data_id == self.data_id;
         let fields = &server.fields;
         self.servers.get(&self.master).is_some_and(|master| master.fields.is_cairn && has_data(master))
             && fields.is_cairn
-            && fields.follows
+            && (fields.follows || fields.is_master)
             && !has_data(server)
             && !self.servers.get(&fields.master).is_some_and(has_data)
     }
@@ -488,7 +512,7 @@ impl ObservedMaster {
             port: at.1,
             run_id: server.fields.run_id.clone(),
             silent_ms: server.silent_ms(now_ms),
-            is_down: server.silent_ms(now_ms) >= rules.down_after_ms || self.is_foreign_replica(server),
+            is_down: server.silent_ms(now_ms) >= rules.down_after_ms || self.is_foreign(server),
             is_disconnected: *at != self.master && !server.answers(now_ms),
             last_info_ms: now_ms.saturating_sub(server.last_info_ms),
             in_role_ms: now_ms.saturating_sub(server.role_since_ms.max(server.known_since_ms)),
@@ -502,8 +526,9 @@ impl ObservedMaster {
             priority: server.fields.priority(),
             is_announced: !server.fields.is_unlisted,
         };
-        let is_replica =
-            |(at, _): &(&Address, &Server)| **at != self.master && self.main_address(at, host_names, now_ms) == *at;
+        let is_replica = |(at, server): &(&Address, &Server)| {
+            **at != self.master && !server.is_hidden && self.main_address(at, host_names, now_ms) == *at
+        };
         let peer_sentinel = |(id, other): (&String, &KnownSentinel)| {
             let silent_ms = now_ms.saturating_sub(other.heard_ms);
             let (host, port) = other.at.clone();

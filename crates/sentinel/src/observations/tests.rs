@@ -296,3 +296,30 @@ fn a_replica_of_an_unrelated_master_is_down() {
         assert_eq!(replicas.iter().map(|replica| replica.at.is_down).collect::<Vec<_>>(), [is_down], "{data}");
     }
 }
+
+#[test]
+fn a_voter_that_was_down_during_a_reset_can_still_become_the_master() {
+    for is_removed in [false, true] {
+        let mut observations = observations();
+        observations.receive(NAME, &at(1), true, Some(&info(true, "data", 3, 2)), 1100);
+        observations.receive(
+            NAME,
+            &at(2),
+            false,
+            Some(&format!("{}raft_role:follower", info(false, "data", 3, 1))),
+            1100,
+        );
+        observations.record_broken_link(NAME, &at(2), 1200);
+        observations.reset(NAME, 4000);
+        let silent = if is_removed { "" } else { "10.0.0.1:2" };
+        let alone = format!("server_name:cairn\r\nrole:master\r\nmaster_replid:data\r\nraft_silent_voters:{silent}");
+        observations.receive(NAME, &at(1), true, Some(&alone), 60_000);
+        assert!(observations.watched(60_000).masters[0].replicas.is_empty());
+        assert!(observations.configured(NAME).unwrap().replicas.is_empty());
+        assert_eq!(observations.is_watched(NAME, &at(2)), !is_removed);
+
+        observations.record_broken_link(NAME, &at(1), 60_100);
+        observations.receive(NAME, &at(2), true, Some(&info(true, "data", 4, 1)), 61_000);
+        assert_eq!(master(&observations), if is_removed { 1 } else { 2 });
+    }
+}
