@@ -2,9 +2,11 @@
 //!
 //! ```text
 //! groups: [ Arc -> 256 pages ][ Arc -> 256 pages ] ...        page: Arc -> 32 items
+//! tail:   Arc -> the last items, which fill no page
 //! ```
 //!
-//! A clone shares the groups, and a write copies one group and one page.
+//! A clone shares the groups, and a write copies one group and one page. The groups are small enough to stay in the
+//! processor's cache, so the address of an item is known without a wait for memory.
 
 use std::ops::{Index, IndexMut};
 use std::sync::Arc;
@@ -12,12 +14,13 @@ use std::sync::Arc;
 const PAGE_LEN: usize = 32;
 const GROUP_LEN: usize = 256 * PAGE_LEN;
 
-type Page<T> = Arc<Vec<T>>;
+type Page<T> = Arc<[T; PAGE_LEN]>;
 
 /// A copy-on-write vector in pages, with `u32` indexes.
 #[derive(Clone)]
 pub struct Table<T> {
     groups: Vec<Arc<Vec<Page<T>>>>,
+    tail: Arc<Vec<T>>,
     len: u32,
 }
 
@@ -30,7 +33,7 @@ impl<T> Default for Table<T> {
 impl<T> Table<T> {
     /// An empty table.
     pub fn new() -> Self {
-        Self { groups: Vec::new(), len: 0 }
+        Self { groups: Vec::new(), tail: Arc::default(), len: 0 }
     }
 
     /// The number of items.
@@ -50,54 +53,67 @@ impl<T> Table<T> {
 
     /// The items in the order of their indexes.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + Clone {
-        self.groups.iter().flat_map(|group| group.iter()).flat_map(|page| page.iter())
+        self.groups.iter().flat_map(|group| group.iter()).flat_map(|page| page.iter()).chain(self.tail.iter())
+    }
+
+    /// The index of the first item of the tail.
+    fn tail_start(&self) -> usize {
+        self.len as usize / PAGE_LEN * PAGE_LEN
     }
 }
 
 impl<T: Clone> Table<T> {
     /// Appends an item.
     pub fn push(&mut self, item: T) {
-        let at = self.len as usize;
-        if at.is_multiple_of(GROUP_LEN) {
+        let start = self.tail_start();
+        let tail = Arc::make_mut(&mut self.tail);
+        tail.push(item);
+        self.len += 1;
+        if tail.len() < PAGE_LEN {
+            return;
+        }
+        if start.is_multiple_of(GROUP_LEN) {
             self.groups.push(Arc::default());
         }
-        if at.is_multiple_of(PAGE_LEN) {
-            Arc::make_mut(&mut self.groups[at / GROUP_LEN]).push(Arc::default());
-        }
-        self.page_mut(at).push(item);
-        self.len += 1;
+        let mut items = tail.drain(..);
+        let page = Arc::new(std::array::from_fn(|_| items.next().expect("the tail fills a page")));
+        Arc::make_mut(&mut self.groups[start / GROUP_LEN]).push(page);
     }
 
     /// Removes an item, and moves the last one into its place.
     pub fn swap_remove(&mut self, removed: u32) -> T {
-        self.len -= 1;
-        let at = self.len as usize;
-        let last = self.page_mut(at).pop().expect("no page is empty");
-        if at.is_multiple_of(GROUP_LEN) {
-            self.groups.pop();
-        } else if at.is_multiple_of(PAGE_LEN) {
-            Arc::make_mut(&mut self.groups[at / GROUP_LEN]).pop();
+        if self.tail.is_empty() {
+            let group = Arc::make_mut(self.groups.last_mut().expect("the table has an item"));
+            self.tail = Arc::new(Arc::unwrap_or_clone(group.pop().expect("no group is empty")).into());
+            self.groups.pop_if(|group| group.is_empty());
         }
+        self.len -= 1;
+        let last = Arc::make_mut(&mut self.tail).pop().expect("the tail has an item");
         if removed == self.len { last } else { std::mem::replace(&mut self[removed], last) }
-    }
-
-    fn page_mut(&mut self, at: usize) -> &mut Vec<T> {
-        Arc::make_mut(&mut Arc::make_mut(&mut self.groups[at / GROUP_LEN])[at % GROUP_LEN / PAGE_LEN])
     }
 }
 
 impl<T> Index<u32> for Table<T> {
     type Output = T;
 
+    #[inline]
     fn index(&self, at: u32) -> &T {
         let at = at as usize;
-        &self.groups[at / GROUP_LEN][at % GROUP_LEN / PAGE_LEN][at % PAGE_LEN]
+        match at.checked_sub(self.tail_start()) {
+            Some(in_tail) => &self.tail[in_tail],
+            None => &self.groups[at / GROUP_LEN][at % GROUP_LEN / PAGE_LEN][at % PAGE_LEN],
+        }
     }
 }
 
 impl<T: Clone> IndexMut<u32> for Table<T> {
     fn index_mut(&mut self, at: u32) -> &mut T {
-        &mut self.page_mut(at as usize)[at as usize % PAGE_LEN]
+        let at = at as usize;
+        if let Some(in_tail) = at.checked_sub(self.tail_start()) {
+            return &mut Arc::make_mut(&mut self.tail)[in_tail];
+        }
+        let group = Arc::make_mut(&mut self.groups[at / GROUP_LEN]);
+        &mut Arc::make_mut(&mut group[at % GROUP_LEN / PAGE_LEN])[at % PAGE_LEN]
     }
 }
 
