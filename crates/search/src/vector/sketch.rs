@@ -7,14 +7,13 @@
 //! A search mostly waits for memory, and most vectors that it meets are too far away. Their sketches prove that with
 //! a quarter of the reads. A sketch never changes a result, because the search measures all other vectors exactly.
 
-use super::ElementType;
-use super::sums::dot_product;
+use super::sums::{RUN_LEN, int8_dot_product};
 
 const HEAD_BYTES: usize = 8;
 /// Below this, a vector fills so few cache lines that a sketch saves nothing.
 pub(super) const DIMENSIONS_MIN: usize = 96;
 /// Up to this, [`ROUNDING`] holds.
-pub(super) const DIMENSIONS_MAX: usize = 1 << 15;
+pub(super) const DIMENSIONS_MAX: usize = RUN_LEN;
 /// More than the relative error of a sum of `f32`.
 pub(super) const ROUNDING: f64 = 5e-4;
 
@@ -41,7 +40,7 @@ pub(super) fn encode(blob: &[u8]) -> Vec<u8> {
 pub(super) fn dot_product_max(sketches: [&[u8]; 2], [one_norm, other_norm]: [f64; 2]) -> f64 {
     let head = |at: usize| sketches.map(|sketch| f64::from(f32::from_le_bytes(sketch.as_chunks().0[at])));
     let ([one_scale, other_scale], [one_error, other_error]) = (head(0), head(1));
-    let sum = dot_product(ElementType::Int8, &sketches[0][HEAD_BYTES..], &sketches[1][HEAD_BYTES..]);
+    let sum = f64::from(int8_dot_product(&sketches[0][HEAD_BYTES..], &sketches[1][HEAD_BYTES..]));
     let error = (one_norm + one_error) * other_error + one_error * other_norm;
     sum * one_scale * other_scale + error + ROUNDING * (one_norm * other_norm + error)
 }

@@ -13,10 +13,18 @@ const LANES: usize = 16;
 /// How many 8-bit elements are summed at once. With a fixed number the compiler finds the best instructions.
 const BLOCK_LEN: usize = 32;
 /// The sum of so many terms of 8-bit elements fits into an `i32`.
-const RUN_LEN: usize = 1 << 15;
+pub(super) const RUN_LEN: usize = 1 << 15;
 
 pub(super) fn dot_product(element_type: ElementType, one: &[u8], other: &[u8]) -> f64 {
     sum::<false>(element_type, one, other)
+}
+
+/// The exact dot product of at most [`RUN_LEN`] elements.
+#[multiversion(targets("x86_64+avx2"))]
+#[inline(never)]
+pub(super) fn int8_dot_product(one: &[u8], other: &[u8]) -> i32 {
+    let products = one.iter().zip(other).map(|(x, y)| i32::from(x.cast_signed()).wrapping_mul(y.cast_signed().into()));
+    products.fold(0, i32::wrapping_add)
 }
 
 pub(super) fn squared_distance(element_type: ElementType, one: &[u8], other: &[u8]) -> f64 {
