@@ -18,11 +18,28 @@ const STEMMED_BYTES_MAX: usize = 128;
 const PHONETIC_BYTES_MIN: usize = 3;
 
 const STOP_WORD_BYTES_MAX: usize = 5;
-/// In ascending order.
 const DEFAULT_STOP_WORDS: [&str; 33] = [
     "a", "an", "and", "are", "as", "at", "be", "but", "by", "for", "if", "in", "into", "is", "it", "no", "not", "of",
     "on", "or", "such", "that", "the", "their", "then", "there", "these", "they", "this", "to", "was", "will", "with",
 ];
+
+const PACKED_STOP_WORDS: [u64; DEFAULT_STOP_WORDS.len()] = {
+    let mut packed = [0; DEFAULT_STOP_WORDS.len()];
+    let mut at = 0;
+    while at < packed.len() {
+        packed[at] = pack(DEFAULT_STOP_WORDS[at].as_bytes());
+        at += 1;
+    }
+    packed
+};
+
+/// A word of at most seven bytes as a number, which is quicker to compare.
+const fn pack(word: &[u8]) -> u64 {
+    match word {
+        [] => 1,
+        [first, rest @ ..] => pack(rest) << 8 | *first as u64,
+    }
+}
 
 /// How many of the [`LANGUAGES`] version 0.3.0 knows.
 const FIRST_LANGUAGE_COUNT: u8 = 17;
@@ -129,7 +146,7 @@ impl StopWords {
     pub(crate) fn contains(&self, word: &[u8]) -> bool {
         match self {
             Self::English if word.len() > STOP_WORD_BYTES_MAX => false,
-            Self::English => DEFAULT_STOP_WORDS.binary_search_by(|known| known.as_bytes().cmp(word)).is_ok(),
+            Self::English => PACKED_STOP_WORDS.contains(&pack(word)),
             Self::Listed(words) => words.contains(word),
         }
     }
@@ -179,7 +196,9 @@ pub(crate) fn tokens<'a>(
     });
     let mut last_wide = None::<Range<usize>>;
     ranges.filter_map(move |(range, is_joined)| {
-        let mut token = Token { word: lowercase(unescape(&text[range.clone()])), range, pair: None };
+        let raw = &text[range.clone()];
+        let is_plain = raw.iter().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
+        let mut token = Token { word: if is_plain { raw.into() } else { lowercase(unescape(raw)) }, range, pair: None };
         if !is_joined && stop_words.contains(&token.word) {
             return None;
         }
@@ -315,9 +334,7 @@ mod tests {
         let words: Vec<_> =
             tokens(text, &StopWords::English, Language::default()).map(|token| token.word.into_owned()).collect();
         assert_eq!(words, ["éclair-shop", "snake_case", "b", "1", "5"].map(str::as_bytes));
-        assert!(
-            DEFAULT_STOP_WORDS.is_sorted() && DEFAULT_STOP_WORDS.iter().all(|word| word.len() <= STOP_WORD_BYTES_MAX)
-        );
+        assert!(DEFAULT_STOP_WORDS.iter().all(|word| StopWords::English.contains(word.as_bytes())));
         (0..LANGUAGES.len() as u8).for_each(|at| assert!(!Language(at).stem("αντιθετε".as_bytes()).is_empty()));
         assert_eq!(Language::default().indexed_stem(b"running").as_deref(), Some(&b"run"[..]));
         assert_eq!(Language::parse(b"German").unwrap().stem("häuser".as_bytes()), &b"haus"[..]);

@@ -18,6 +18,7 @@ mod postings;
 mod shapes;
 mod slab;
 mod tag;
+mod term_cache;
 pub(crate) mod text;
 pub(crate) mod usage;
 

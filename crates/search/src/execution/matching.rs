@@ -379,7 +379,7 @@ impl<'a> Searcher<'a> {
         for postings in all {
             match postings {
                 Postings::One(id) => singles.push(*id),
-                Postings::Many(ids) => sets.push(&**ids),
+                Postings::Many(ids, _) => sets.push(&**ids),
             }
         }
         self.restrict(Cow::Owned(sets.union() | bitmap(singles)), within)

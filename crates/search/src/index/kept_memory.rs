@@ -34,7 +34,7 @@ impl PlannedTerms {
     /// The memory that the term itself needs once `owner` has it. `postings` are those that the index has now.
     fn add(&mut self, scope: u64, term: &[u8], postings: Option<&Postings>, owner: Owner) -> usize {
         if postings
-            .is_some_and(|known| matches!(known, Postings::Many(_)) || owner.id.is_some_and(|id| known.contains(id)))
+            .is_some_and(|known| matches!(known, Postings::Many(..)) || owner.id.is_some_and(|id| known.contains(id)))
         {
             return 0;
         }

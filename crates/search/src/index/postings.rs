@@ -11,7 +11,8 @@ use super::DocumentId;
 #[derive(Clone)]
 pub(crate) enum Postings {
     One(DocumentId),
-    Many(Arc<RoaringBitmap>),
+    /// With the id that was inserted last.
+    Many(Arc<RoaringBitmap>, DocumentId),
 }
 
 impl Postings {
@@ -20,10 +21,23 @@ impl Postings {
         match self {
             Self::One(only) if *only == id => false,
             Self::One(only) => {
-                *self = Self::Many(Arc::new([*only, id].into()));
+                *self = Self::Many(Arc::new([*only, id].into()), id);
                 true
             }
-            Self::Many(ids) => Arc::make_mut(ids).insert(id),
+            Self::Many(ids, last) => {
+                let ids = Arc::make_mut(ids);
+                is_worth_appending(std::mem::replace(last, id), id) && ids.try_push(id).is_ok() || ids.insert(id)
+            }
+        }
+    }
+
+    /// Reads the memory to which [`Self::insert`] will probably append this document.
+    #[inline]
+    pub(super) fn preload_end(&self, id: DocumentId) {
+        if let Self::Many(ids, last) = self
+            && is_worth_appending(*last, id)
+        {
+            std::hint::black_box(ids.max());
         }
     }
 
@@ -31,28 +45,35 @@ impl Postings {
     pub(super) fn remove(&mut self, id: DocumentId) -> bool {
         match self {
             Self::One(only) => *only == id,
-            Self::Many(ids) => Arc::make_mut(ids).remove(id) && ids.is_empty(),
+            Self::Many(ids, _) => Arc::make_mut(ids).remove(id) && ids.is_empty(),
         }
     }
 
     pub(crate) fn contains(&self, id: DocumentId) -> bool {
         match self {
             Self::One(only) => *only == id,
-            Self::Many(ids) => ids.contains(id),
+            Self::Many(ids, _) => ids.contains(id),
         }
     }
 
     pub(crate) fn len(&self) -> u64 {
         match self {
             Self::One(_) => 1,
-            Self::Many(ids) => ids.len(),
+            Self::Many(ids, _) => ids.len(),
         }
     }
 
     pub(crate) fn bitmap(&self) -> Cow<'_, RoaringBitmap> {
         match self {
             Self::One(only) => Cow::Owned([*only].into()),
-            Self::Many(ids) => Cow::Borrowed(ids),
+            Self::Many(ids, _) => Cow::Borrowed(ids),
         }
     }
+}
+
+/// Whether a new id probably belongs at the end of a sorted array, and so needs no binary search. A bitmap keeps ids
+/// with small gaps as bits, where the highest is slow to find.
+fn is_worth_appending(last: DocumentId, id: DocumentId) -> bool {
+    const GAP_MIN: u32 = 48;
+    id.saturating_sub(last) >= GAP_MIN
 }

@@ -7,11 +7,11 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use hnsw::Table;
 use keyspace::{OrderedMap, murmur64};
 
 use super::postings::Postings;
 use super::slab::Slab;
+use super::term_cache::TermCache;
 use super::{DocumentId, POSTING_BYTES, TEXT_OVERHEAD_BYTES};
 use crate::analysis::{Language, phonetic_code, tokens};
 use crate::definition::{Definition, FieldKind, FieldMask};
@@ -29,8 +29,8 @@ const FIELD_BITS: u32 = FieldMask::BITS.ilog2();
 const POSITION_MAX: u32 = u32::MAX >> FIELD_BITS;
 /// The weight of a stem, relative to its word.
 const STEM_WEIGHT: f64 = 0.2;
-/// The most entries in the cache of term ids.
-const CACHED_TERMS_MAX: u32 = 1 << 18;
+/// How many words are looked up together.
+const PRELOADED_WORDS: usize = 32;
 
 pub(crate) type TermId = u32;
 
@@ -118,8 +118,11 @@ pub(crate) fn frequency(definition: &Definition, occurrences: &[Occurrence], is_
     occurrences.iter().map(|one| (definition.text_weights[one.field()] * factor).trunc().clamp(1.0, 1e9)).sum()
 }
 
-/// The words of a document, each with its place and whether its field is stemmed.
-pub(super) struct Words<'a>(Vec<(Cow<'a, [u8]>, u32, bool)>);
+/// A word, its place, and whether its field is stemmed.
+type Word<'a> = (Cow<'a, [u8]>, u32, bool);
+
+/// The words of a document.
+pub(super) struct Words<'a>(Vec<Word<'a>>);
 
 impl<'a> Words<'a> {
     /// `values` has the values of each field of the definition.
@@ -152,8 +155,7 @@ impl<'a> Words<'a> {
 pub(crate) struct TextIndex {
     pub(crate) ids: OrderedMap<Arc<[u8]>, TermId>,
     terms: Slab<Term>,
-    /// The id of the last term with each hash. It spares most words the search in `ids`.
-    cache: Table<TermId>,
+    cache: TermCache,
     last_serial: u32,
     /// The sum of the lengths of all documents.
     pub(crate) total_length: f64,
@@ -176,17 +178,21 @@ impl TextIndex {
     ) -> Occurrences {
         let mut all = Vec::with_capacity(words.0.len());
         let phonetic_fields = definition.text_fields(|field| field.is_phonetic);
-        for &(ref word, place, is_stemmed) in &words.0 {
-            let own = Occurrence { term: self.find_or_add(word, id), place };
-            all.push(own);
-            if is_stemmed && let Some(term) = self.stem_of(own.term, language, id) {
-                all.push(Occurrence { term, place });
-            }
-            if let Some(sound) = own.is_in(phonetic_fields).then(|| phonetic_term(word)).flatten() {
-                all.push(Occurrence { term: self.find_or_add(&sound, id), place });
+        for batch in words.0.chunks(PRELOADED_WORDS) {
+            for ((word, place, is_stemmed), known) in batch.iter().zip(self.cached_ids(batch)) {
+                let own = Occurrence { term: known.unwrap_or_else(|| self.find_or_add(word, id)), place: *place };
+                all.push(own);
+                if *is_stemmed && let Some(term) = self.stem_of(own.term, language, id) {
+                    all.push(Occurrence { term, ..own });
+                }
+                if let Some(sound) = own.is_in(phonetic_fields).then(|| phonetic_term(word)).flatten() {
+                    all.push(Occurrence { term: self.find_or_add(&sound, id), ..own });
+                }
             }
         }
         all.sort_unstable();
+        // This loop is so short that its waits for memory overlap.
+        all.iter().for_each(|occurrence| self.term(occurrence.term).postings.preload_end(id));
         let (mut length, mut frequency_max) = (0.0, 0.0);
         for same in all.chunk_by(|one, next| one.term == next.term) {
             let term = self.terms.get_mut(same[0].term);
@@ -215,14 +221,25 @@ impl TextIndex {
         }
     }
 
+    /// The ids that the cache knows for some words. Each step is a short loop, so that its waits for memory overlap.
+    fn cached_ids(&self, words: &[Word<'_>]) -> [Option<TermId>; PRELOADED_WORDS] {
+        let (mut hashes, mut ids) = ([0; PRELOADED_WORDS], [None; PRELOADED_WORDS]);
+        hashes.iter_mut().zip(words).for_each(|(hash, (word, ..))| *hash = murmur64(word, 0));
+        ids.iter_mut().zip(&hashes[..words.len()]).for_each(|(id, hash)| *id = self.cache.guess(*hash));
+        let terms = ids.map(|id| self.terms.find(id?));
+        std::hint::black_box(terms.map(|term| term?.text.first().copied()));
+        for ((id, term), (word, ..)) in ids.iter_mut().zip(terms).zip(words) {
+            id.take_if(|_| term.is_none_or(|term| *term.text != **word));
+        }
+        ids
+    }
+
     /// The id of a term. A new term gets the document as its first posting.
     fn find_or_add(&mut self, text: &[u8], document: DocumentId) -> TermId {
-        if self.cache.len() <= self.terms.capacity() && self.cache.len() < CACHED_TERMS_MAX {
-            (0..self.cache.len().max(1)).for_each(|_| self.cache.push(0));
-        }
-        let at = murmur64(text, 0) as u32 & (self.cache.len() - 1);
-        if self.terms.find(self.cache[at]).is_some_and(|term| *term.text == *text) {
-            return self.cache[at];
+        let hash = murmur64(text, 0);
+        let is_right = |id: &TermId| self.terms.find(*id).is_some_and(|term| *term.text == *text);
+        if let Some(id) = self.cache.guess(hash).filter(is_right) {
+            return id;
         }
         let id = self.ids.get(text).copied().unwrap_or_else(|| {
             let (id, text) = (self.terms.next_id(), Arc::<[u8]>::from(text));
@@ -233,7 +250,7 @@ impl TextIndex {
             self.terms.put(id, Term { text, postings, serial: self.last_serial, stem: CachedStem::Unknown });
             id
         });
-        self.cache[at] = id;
+        self.cache.insert(hash, id);
         id
     }
 
@@ -257,16 +274,13 @@ impl TextIndex {
 
     /// The memory that waits for new terms.
     pub(super) fn spare_bytes(&self) -> usize {
-        self.terms.spare_bytes() + self.cache_bytes().saturating_sub(2 * self.ids.len() * size_of::<TermId>())
-    }
-
-    fn cache_bytes(&self) -> usize {
-        self.cache.len() as usize * size_of::<TermId>()
+        let needed_cache_bytes = self.ids.len() * TermCache::TERM_BYTES_MAX;
+        self.terms.spare_bytes() + self.cache.allocated_bytes().saturating_sub(needed_cache_bytes)
     }
 
     /// The memory of the terms and their postings.
     pub(super) fn allocated_bytes(&self) -> usize {
-        let table_bytes = self.ids.allocated_bytes() + self.terms.allocated_bytes() + self.cache_bytes();
+        let table_bytes = self.ids.allocated_bytes() + self.terms.allocated_bytes() + self.cache.allocated_bytes();
         table_bytes + self.text_bytes + self.posting_count * POSTING_BYTES
     }
 }
