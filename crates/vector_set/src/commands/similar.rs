@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use hnsw::{Filtering, Link};
+use hnsw::{Filtering, Link, Space as _};
 use keyspace::{Context, Keyspace};
 use module_api::{Args, Outcome};
 use resp::{Protocol, Reply};
@@ -14,6 +14,10 @@ use crate::vector::Vector;
 
 /// Comparing this many dimensions is one of [`Context::steps_max`].
 const DIMENSIONS_PER_STEP: usize = 128;
+/// A search that copies have stopped is repeated with so many times the candidates.
+const WIDENING_FACTOR: usize = 4;
+/// Following links costs about so many comparisons for each candidate.
+const COMPARISONS_PER_CANDIDATE: usize = 8;
 
 #[derive(Default)]
 struct Options<'a> {
@@ -60,7 +64,11 @@ impl<'a> Options<'a> {
         if self.is_exact { set.len() } else { self.effort.max(self.count).max(filter_effort).min(set.len()) }
     }
 
-    fn search(&self, set: &VectorSet, query: &Vector, context: &Context) -> Vec<Link> {
+    fn search(&self, set: &VectorSet, query: &Vector, context: &Context) -> Outcome<Vec<Link>> {
+        let check_steps = |count: usize| {
+            context.check_steps(count.saturating_mul(1 + set.graph.space.dimensions / DIMENSIONS_PER_STEP))
+        };
+        check_steps(self.compared_count(set))?;
         // The filter holds the attributes of one element at a time.
         let largest_bytes = Cell::new(0);
         let has_memory = |attributes: &[u8]| {
@@ -73,12 +81,32 @@ impl<'a> Options<'a> {
         };
         let accepts = &mut |slot| self.filter.as_ref().is_none_or(|filter| passes(filter, slot));
         if self.is_exact {
-            return set.graph.scan(query, self.count, accepts);
+            return Ok(set.graph.scan(query, self.count, accepts));
         }
         let filter_effort = self.filter_effort.unwrap_or_else(|| self.count.saturating_mul(100));
         let effort = if self.filter.is_some() { filter_effort } else { usize::MAX };
-        set.graph.search(query, self.effort.max(self.count), &mut Filtering { accepts, effort })
+        let wanted_count = self.effort.max(self.count);
+        let mut count = wanted_count;
+        loop {
+            let found = set.graph.search(query, count, &mut Filtering { accepts, effort });
+            // Copies of one vector link mostly to each other. If they fill the candidates, the search ends among them.
+            if found.len() < count || 2 * distinct_count(set, &found) >= wanted_count {
+                return Ok(found);
+            }
+            count = count.saturating_mul(WIDENING_FACTOR);
+            if count.saturating_mul(COMPARISONS_PER_CANDIDATE) >= set.len() {
+                check_steps(set.len())?;
+                return Ok(set.graph.scan(query, self.count, accepts));
+            }
+            check_steps(count)?;
+        }
     }
+}
+
+/// Counts the runs of equal vectors among results that are sorted by distance.
+fn distinct_count(set: &VectorSet, found: &[Link]) -> usize {
+    let elements = |link: &Link| set.graph.space.elements(&set.graph.nodes[link.slot].vector);
+    found.chunk_by(|one, next| one.distance() == next.distance() && elements(one) == elements(next)).count()
 }
 
 pub(super) fn similar(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
@@ -87,10 +115,7 @@ pub(super) fn similar(keyspace: &Keyspace, args: &mut Args<'_>, context: &Contex
         return Ok(());
     };
     let (query, options) = (take_query(set, args)?, Options::parse(args)?);
-    context.check_steps(
-        options.compared_count(set).saturating_mul(1 + set.graph.space.dimensions / DIMENSIONS_PER_STEP),
-    )?;
-    let mut found = options.search(set, &query, context);
+    let mut found = options.search(set, &query, context)?;
     context.check_memory()?;
     found.truncate(found.partition_point(|link| link.distance() / 2.0 <= options.epsilon).min(options.count));
     let extra_count = usize::from(options.with_scores) + usize::from(options.with_attributes);
