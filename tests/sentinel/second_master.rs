@@ -278,3 +278,48 @@ fn a_member_that_follows_an_outdated_replicaof_into_another_shard_is_reported() 
         (has("s_down") && has(&unrelated.port.to_string())).then_some(())
     });
 }
+
+#[test]
+fn a_replica_that_has_restarted_stops_a_master_that_returns_empty() {
+    let _room = Room::take(2);
+    let mut first = start(USERS, &[]);
+    let mut second = start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]);
+    for count in [1, 2] {
+        assert_eq!(await_increment(first.port), count);
+        await_value(second.port, &count.to_string());
+    }
+    second.kill();
+    wipe(&mut first);
+    second.relaunch();
+    await_reply(second.port, "GET key", "LOADING");
+    first.relaunch();
+    await_reply(first.port, "GET key", "MASTERDOWN");
+}
+
+#[test]
+fn a_recovered_server_stops_the_former_members_that_return_empty() {
+    let _room = Room::take(3);
+    let mut first = start(USERS, &[]);
+    let lines = || format!("{USERS}replicaof 127.0.0.1 {}\nadmin-port {}\n", first.port, free_port());
+    let [survivor, mut third] = [(); 2].map(|()| start(&lines(), &[]));
+    await_reply(survivor.port, "INFO raft", "raft_voters:3");
+    for count in [1, 2] {
+        assert_eq!(await_increment(first.port), count);
+        await_value(survivor.port, &count.to_string());
+    }
+    wipe(&mut first);
+    wipe(&mut third);
+    let admin = Admin::of([&survivor]);
+    wait_for("the recovery", || (admin.run("recover --force").0 == 0).then_some(()));
+    assert_eq!(await_increment(survivor.port), 3);
+
+    for returning in [&mut first, &mut third] {
+        returning.relaunch();
+        await_reply(returning.port, "GET key", "MASTERDOWN");
+        admin.await_status(5, "has superseded");
+    }
+    for returned in [&first, &third] {
+        await_reply(returned.port, &format!("REPLICAOF 127.0.0.1 {}", survivor.port), "OK");
+        await_value(returned.port, "3");
+    }
+}

@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use raft::{GroupId, ReplicaId};
+use raft::{GroupId, LogId, LogStore, ReplicaId};
 use tokio::sync::Notify;
 
 use digest::{Digests, KeyDigest};
@@ -102,6 +102,9 @@ pub struct Checks {
     local: OnceLock<(GroupId, ReplicaId)>,
     is_fenced: AtomicBool,
     is_disputed: AtomicBool,
+    is_suspect: AtomicBool,
+    /// A check that has found a difference, and whose result was in the log at the start but not known to be committed.
+    held_id: OnceLock<u64>,
     /// Notified when a check begins.
     pub begun: Notify,
     /// Notified when the result of a check arrives, in an entry or a snapshot.
@@ -120,7 +123,15 @@ impl Checks {
         self.is_fenced.load(Relaxed)
     }
 
-    /// Whether the last check has left open who is right: a replica differs, and is not fenced.
+    /// Whether the last check has found that this replica differs from its leader, whoever is right. It then answers no
+    /// read that must agree with the leader's.
+    #[inline]
+    pub fn is_suspect(&self) -> bool {
+        self.is_suspect.load(Relaxed)
+    }
+
+    /// Whether the last check has left open who is right: a replica differs, and is not fenced. A result that
+    /// this replica holds and has not applied since its start counts too.
     #[inline]
     pub fn is_disputed(&self) -> bool {
         self.is_disputed.load(Relaxed)
@@ -189,6 +200,25 @@ impl Checks {
         }
     }
 
+    /// Looks for a check in the entries that a start does not apply, because their commit has not reached the disk.
+    /// Call it before the group is opened. A log that cannot be read is left for the group to report.
+    pub async fn heed_unapplied(&self, store: &impl LogStore, group: GroupId) {
+        const READ_BYTES_MAX: usize = 4 << 20;
+        let Ok(log) = store.load(group) else { return };
+        let after = |id: Option<LogId>| id.map_or(0, |id| id.index + 1);
+        let (mut next, end, mut newest) = (after(log.committed).max(after(log.purged)), after(log.last), None);
+        while next < end
+            && let Ok(entries) = store.read(group, next, end, READ_BYTES_MAX).await
+            && let Some(last) = entries.last()
+        {
+            next = last.id.index + 1;
+            newest = entries.iter().rev().find_map(|entry| crate::entry_check(&entry.bytes)).or(newest);
+        }
+        if let Some(record) = newest.filter(|record| !record.differing.is_empty()) {
+            self.held_id.get_or_init(|| record.id);
+        }
+    }
+
     /// Applies the part of a snapshot that concerns checks.
     pub(crate) fn install(&self, record: Option<CheckRecord>, origin: Option<ReplicaId>) {
         *self.origin.lock() = origin.map_or(Origin::Unknown, Origin::Of);
@@ -217,9 +247,13 @@ impl Checks {
     }
 
     fn publish(&self, record: &Option<CheckRecord>) {
-        self.is_fenced.store(self.verdict(record.as_ref()) == Some(true), Relaxed);
+        let verdict = self.verdict(record.as_ref());
+        self.is_fenced.store(verdict == Some(true), Relaxed);
+        self.is_suspect.store(verdict.is_some(), Relaxed);
         let of_group = record.iter().filter(|record| self.local.get().is_some_and(|(group, _)| *group == record.group));
-        self.is_disputed.store(of_group.flat_map(|record| &record.differing).any(|(_, is_fenced)| !is_fenced), Relaxed);
+        let is_open = of_group.flat_map(|record| &record.differing).any(|(_, is_fenced)| !is_fenced);
+        let is_held = self.held_id.get().is_some_and(|id| record.as_ref().is_none_or(|record| record.id < *id));
+        self.is_disputed.store(is_open || is_held, Relaxed);
     }
 
     /// If the check has found that this replica differs: whether it is fenced.

@@ -32,6 +32,7 @@ use crate::propagation::missed_changes;
 use crate::quarantine::decision::{self, QuarantineDecision};
 use crate::quarantine::outdated_sole_voter;
 use crate::single_shard::initial_members::InitialMembers;
+use crate::single_shard::sought::StoredGroup;
 use crate::single_shard::{join, second_master, superseded, voter_set};
 use crate::sole_voter;
 use crate::upgrade::negotiation;
@@ -66,6 +67,10 @@ pub(crate) async fn open_group(
         // Opening the group reports a log that cannot be read.
         let members = StoredMembers::read(&log_store, identity.group).await.unwrap_or_default();
         others.extend(members.members().filter(|member| member.node != node.id()).cloned());
+        if let Some(me) = members.members().find(|member| member.node == node.id()) {
+            let stored = || StoredGroup { id: identity.group, me: me.clone(), others: others.clone() };
+            node.expect_single_shard().stored_group.get_or_init(stored);
+        }
         missed_changes::fetch(node, identity.group, &possible_addresses(&others, listed.as_ref())).await;
     }
     node.process.lifecycle.set_fetched_changes();
@@ -102,6 +107,7 @@ pub(crate) async fn open_group(
     let _ = node.expect_single_shard().group.set(identity.group);
     replica.begin(identity.hash_key);
     node.resources.set_crash_marker(replica, identity.group);
+    replica.shard.checks.heed_unapplied(&log_store, identity.group).await;
     let me = member_of(node, &identity, listed.as_ref(), &settings);
     let config = node.group_config(identity.group, me);
     raft::skip_to_term(&log_store, identity.group, identity.replica, first_term).await?;
@@ -148,7 +154,6 @@ fn spawn_tasks(
     end_ms: u64,
 ) {
     tasks::spawn(superseded::watch(Arc::clone(node), group.clone(), transport.clone(), end_ms));
-    tasks::spawn(second_master::watch_survivors(Arc::clone(node), group.clone(), transport.clone()));
     tasks::spawn(join::watch_admission(Arc::clone(node), group.clone(), transport.clone()));
     if let Some(listed) = listed {
         tasks::spawn(ask_to_become_voter(Arc::clone(node), group.clone(), listed, transport));

@@ -1,7 +1,7 @@
 //! Finds a second master at the address of a member. That server has lost its directory and started a group of its own,
 //! or was promoted while the master kept running, or was recovered beside another survivor.
 //!
-//! Only a server that knows the member can notice that, so it tells the other one ([`Request::SecondMaster`]). Both then
+//! Only a server that knows the member (sought.rs) can notice that, so it tells the other one ([`Request::SecondMaster`]). Both then
 //! report the problem. The other server also stops serving data, unless it has replicas or an operator has chosen it.
 //! A replica that has lost its master stops only a server that has just started with an empty directory, because that
 //! replica may be long forgotten.
@@ -10,20 +10,18 @@
 //! serving, because an operator may have moved it on purpose, and both shards report the problem.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
-use raft::{Class, Clock as _, Group, GroupId, Member, PeerAddress};
+use raft::{Class, Clock as _, Group, GroupId, Member};
 
 use crate::control_plane::ControlPlane;
-use crate::peer::addresses::{PeerTransport, any_node_at};
+use crate::peer::addresses::any_node_at;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask;
 use crate::single_shard::conflict::{Rival, RivalRole};
-use crate::single_shard::initial_members::InitialMembers;
 use crate::single_shard::join;
+use crate::single_shard::sought::{self, SoughtServer};
 use crate::single_shard::state::PeerAccess;
 use crate::sole_voter;
 
@@ -33,8 +31,6 @@ const NEW_FOR_NS: u64 = 30_000_000_000;
 const FOUND_WITHIN_NS: u64 = 1_000_000_000;
 /// How long they take if one of them has asked for the peer port, and so expects a member at this address.
 const NOTIFIED_WITHIN_NS: u64 = 3_000_000_000;
-/// How often a recovered server looks for other survivors.
-const ASK_EVERY: Duration = Duration::from_secs(2);
 
 /// Whether this server has just started empty, and may be a master whose replicas have not reached it yet. A server
 /// that can have replicas only on its own machine knows whether there are any, and otherwise serves at once.
@@ -87,10 +83,7 @@ pub fn local_member_ports(node: &ControlPlane) -> BTreeSet<u16> {
     if node.single_shard().is_none() || may_have_remote_peers(node) {
         return BTreeSet::new();
     }
-    let status = node.home().status();
-    let members = status.voters.values().chain(status.learners.values());
-    let others = members.filter(|member| member.node != node.id() && !member.is_vote_only);
-    others.filter_map(|member| hostport::port(&node.client_address(member))).collect()
+    sought::known_ports(node)
 }
 
 /// Records that this server's port is among the [`local_member_ports`] of another server.
@@ -114,31 +107,29 @@ pub fn ignore_other_master(node: &ControlPlane) {
     store_superseded(node, None);
 }
 
-/// Tells the server at a member's address that this server has the shard's data, if it leads another group. Returns
+/// Tells the server at a sought address that this server has the shard's data, if it leads another group. Returns
 /// whether that server has answered.
-pub async fn notify_second_master(node: &ControlPlane, member: &Member) -> bool {
-    notify(node, &any_node_at(&member.peer_address), Some(member)).await
-}
-
-async fn notify(node: &ControlPlane, peer: &PeerAddress, member: Option<&Member>) -> bool {
-    let home = node.home();
-    let Some((group, transport)) = home.group().zip(node.transport()) else { return false };
-    let request = Request::SecondMaster { group: group.id(), sender: own_address(node, group), leads: home.leads() };
+pub async fn notify_second_master(node: &ControlPlane, server: &SoughtServer) -> bool {
+    let (home, peer) = (node.home(), &any_node_at(&server.peer_address));
+    let stored = || node.single_shard()?.stored_group.get().map(|stored| (stored.id, &stored.me));
+    let own = home.group().map(|group| (group.id(), group.me())).or_else(stored);
+    let Some(((group, me), transport)) = own.zip(node.transport()) else { return false };
+    let request = Request::SecondMaster { group, sender: own_address(node, me), leads: home.leads() };
     let answer = ask(transport, peer, &request).await;
     let (has_answered, status) = (answer.is_some(), home.status());
     if has_answered && status.is_membership_committed {
         // The server may be in this very group, but on an outdated directory. It then stops.
-        ask(transport, peer, &Request::Membership { group: group.id(), index: status.membership_index }).await;
+        ask(transport, peer, &Request::Membership { group, index: status.membership_index }).await;
     }
     let found = match answer {
         Some(Answer::SecondMaster { address, serves: true }) => Some((address, RivalRole::Master)),
         Some(Answer::SecondMaster { address, serves: false }) => Some((address, RivalRole::Superseded)),
-        Some(Answer::Node { .. }) => Some((peer.address.clone(), RivalRole::ForeignReplica)),
+        Some(Answer::Node { .. }) => server.member.map(|_| (server.client_address.clone(), RivalRole::ForeignReplica)),
         _ => None,
     };
     if let Some(((address, role), shard)) = found.zip(node.single_shard()) {
-        let address = member.map_or(address, |member| node.client_address(member));
-        let rival = Rival { address, member: member.map(|member| member.node), role };
+        let address = if server.member.is_some() { server.client_address.clone() } else { address };
+        let rival = Rival { address, member: server.member, role };
         shard.conflicts.record(rival, node.clock.monotonic_ns());
     }
     has_answered
@@ -165,8 +156,8 @@ fn store_superseded(node: &ControlPlane, superseded: Option<(GroupId, String)>) 
     }
 }
 
-fn own_address(node: &ControlPlane, group: &Group) -> String {
-    node.client_address(&node.peering_member(group.me().replica).unwrap_or_else(|| group.me().clone()))
+fn own_address(node: &ControlPlane, me: &Member) -> String {
+    node.client_address(&node.peering_member(me.replica).unwrap_or_else(|| me.clone()))
 }
 
 /// Answers a member of `group`, which knows another member at this node's address.
@@ -194,28 +185,5 @@ pub(crate) fn answer(node: &ControlPlane, group: GroupId, sender: String, leads:
             "{rival}, and this server has other data: it serves nothing any more. `cairn-admin status` says what to do"
         );
     }
-    Answer::SecondMaster { address: own_address(node, own), serves: conflicts.superseding().is_none() }
-}
-
-/// On a server that an operator has recovered: looks for a former member that was recovered too. Ends when the group
-/// has other voters, or stops.
-pub(crate) async fn watch_survivors(node: Arc<ControlPlane>, group: Group, transport: PeerTransport) {
-    let listed = InitialMembers::in_settings(&node.config.current(), node.process.member_index);
-    let stored = node.local.manifest().peering.into_iter().flat_map(|peering| peering.join_addresses);
-    let mut former = listed.map_or_else(Vec::new, |listed| listed.others());
-    former.extend(stored.map(|address| any_node_at(&address)));
-    while !former.is_empty() && sole_voter::is_alone(&node) && node.home().status().stopped.is_none() {
-        for peer in &former {
-            // A member of an earlier generation finds out by itself that it is superseded.
-            if let Some(Answer::Node { group: Some(theirs), .. }) = ask(&transport, peer, &Request::Probe).await
-                && node.home().leads()
-                && theirs != group.id()
-                && theirs.shares_origin(group.id())
-                && !group.id().continues(theirs)
-            {
-                notify(&node, peer, None).await;
-            }
-        }
-        tokio::time::sleep(node.until_next(ASK_EVERY)).await;
-    }
+    Answer::SecondMaster { address: own_address(node, own.me()), serves: conflicts.superseding().is_none() }
 }

@@ -34,6 +34,8 @@ pub(crate) struct SingleShard {
     /// On the leader: the servers that are expected to join or to leave.
     pub(super) voter_set: Mutex<VoterSet>,
     pub(crate) conflicts: Conflicts,
+    /// Set at a start that finds a replica with other members.
+    pub(super) stored_group: OnceLock<super::sought::StoredGroup>,
     /// When this process has bootstrapped a group of its own, by the monotonic clock.
     pub(super) bootstrapped_ns: OnceLock<u64>,
     /// When this process has first led its group, by the monotonic clock.
@@ -62,6 +64,7 @@ impl SingleShard {
             group: Arc::default(),
             voter_set: Mutex::default(),
             conflicts: Conflicts::default(),
+            stored_group: OnceLock::new(),
             bootstrapped_ns: OnceLock::new(),
             first_led_ns: OnceLock::new(),
             is_sought: AtomicBool::new(false),

@@ -109,7 +109,9 @@ fn of_rival(node: &Service) -> Option<Problem> {
         let Rival { address, role, .. } = &rival;
         let advice = match role {
             RivalRole::Replica => {
-                format!("{PROMOTE} {address} REPLICAOF NO ONE. Then send NODE REPLICAOF with that address")
+                format!(
+                    "{PROMOTE} {address} REPLICAOF NO ONE; if it answers -LOADING, stop it and run `cairn-admin recover --dir` there. Then send NODE REPLICAOF with that address"
+                )
             }
             _ => format!("{SAVE}. Then send it REPLICAOF with that address"),
         };

@@ -67,6 +67,11 @@ impl Source {
         halt.or_else(|| self.link_error.lock().clone().filter(|_| is_down(self.progress())))
     }
 
+    /// Whether the link has failed, and has never brought any data.
+    pub(crate) fn is_unreached(&self) -> bool {
+        self.failure().is_some() && self.progress().major_version.is_none()
+    }
+
     pub(crate) fn update_progress(&self, change: impl FnOnce(&mut Progress)) {
         change(&mut self.progress.lock());
     }

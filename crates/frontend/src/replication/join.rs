@@ -49,7 +49,9 @@ impl Service {
         let (Ok(local), Ok(theirs)) = (ip(&client.local_address), ip(&client.address)) else {
             return reply.error("ERR SHARDJOIN needs a connection over TCP");
         };
-        if self.follows() {
+        // A member that has lost its data may wait in vain for the server of an outdated `replicaof` line.
+        let has_no_source = self.replication.following.source().is_some_and(|source| source.is_unreached());
+        if self.follows() && !(only_listens && has_no_source) {
             return reply.error("ERR it follows another server itself: follow that one");
         }
         if only_listens {

@@ -6,17 +6,15 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
+use control::SoughtServer;
 use platform::tasks::{self, LocalFuture};
-use raft::{Member, ReplicaId};
 use tokio::time::{sleep, timeout};
 
 use crate::replication::source_link::{SourceLink, is_refusal};
 use crate::service::Service;
 
-/// After this time without a message, a server looks at a member's address. Heartbeats come at least every 200 ms.
-const SILENT_MS: u64 = 300;
 /// How often a server looks for silent members, and the pause between two attempts to reach one. An empty server holds
-/// its commands for one second, which must exceed [`SILENT_MS`] and this time together.
+/// its commands for one second, which must exceed this time and the 300 ms after which a member is silent.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 /// The pause after a server has refused the login or SHARDJOIN, because it logs each refusal.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(1);
@@ -27,45 +25,25 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// Runs for as long as the node does. Each member has its own attempts, so that one which hangs delays no other.
 pub(crate) async fn watch(node: &Service) {
-    let mut attempts: Vec<LocalFuture<'_, ReplicaId>> = Vec::new();
+    let mut attempts: Vec<LocalFuture<'_, SoughtServer>> = Vec::new();
     let mut sought = BTreeSet::new();
     while node.control.cluster().is_none() {
-        for member in silent_servers(node).into_iter().filter(|member| sought.insert(member.replica)) {
+        for member in control::sought_servers(&node.control).into_iter().filter(|member| sought.insert(member.clone()))
+        {
             attempts.push(Box::pin(async move {
                 let pause = timeout(ANSWER_WITHIN, notify(node, &member)).await;
                 sleep(pause.unwrap_or_default()).await;
-                member.replica
+                member
             }));
         }
-        if let Ok(replica) = timeout(CHECK_EVERY, tasks::next(&mut attempts)).await {
-            sought.remove(&replica);
+        if let Ok(member) = timeout(CHECK_EVERY, tasks::next(&mut attempts)).await {
+            sought.remove(&member);
         }
     }
 }
 
-/// The servers that may have stopped. A replica leaves them to its master, for as long as it hears one.
-fn silent_servers(node: &Service) -> Vec<Member> {
-    let home = node.control.home();
-    let Some(group) = home.group().filter(|group| node.control.has_peers() && !group.me().is_vote_only) else {
-        return Vec::new();
-    };
-    let status = home.status();
-    let heard_ms = group.heard_ms_ago();
-    let is_long = |silent_ms: Option<u64>| silent_ms.is_none_or(|ms| ms >= SILENT_MS);
-    // The vote of a Sentinel may lead, but it looks for nobody.
-    let master = status.leader.as_ref().filter(|leader| !leader.is_vote_only);
-    let is_silent = |member: &Member| match master {
-        _ if member.replica == group.me().replica => false,
-        _ if status.leads() => is_long(heard_ms.get(&member.replica).copied()),
-        Some(master) => master.replica == member.replica && is_long(group.silent_ms()),
-        None => status.voters.contains_key(&member.replica),
-    };
-    let members = status.voters.values().chain(status.learners.values());
-    members.filter(|member| !member.is_vote_only && is_silent(member)).cloned().collect()
-}
-
 /// Returns the pause before the next attempt.
-async fn notify(node: &Service, member: &Member) -> Duration {
+async fn notify(node: &Service, member: &SoughtServer) -> Duration {
     if control::notify_second_master(&node.control, member).await {
         return CHECK_EVERY;
     }
@@ -83,9 +61,9 @@ async fn notify(node: &Service, member: &Member) -> Duration {
     timeout(LINKED_WITHIN, notified).await.map_or(pause, |()| CHECK_EVERY)
 }
 
-async fn open_peer_port(node: &Service, member: &Member) -> io::Result<()> {
-    let address = node.control.client_address(member);
-    let mut link = SourceLink::open_to_member(node.process.connect, &address, &node.config.current()).await?;
+async fn open_peer_port(node: &Service, member: &SoughtServer) -> io::Result<()> {
+    let mut link =
+        SourceLink::open_to_member(node.process.connect, &member.client_address, &node.config.current()).await?;
     link.call(&[b"SHARDJOIN", b"LISTEN"]).await?;
     Ok(())
 }

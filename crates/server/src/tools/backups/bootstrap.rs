@@ -67,7 +67,8 @@ impl NewGroup {
             true => former.group.successor(random),
             false => former.group.promoted(SystemClock.wall_ms(), random as u32),
         };
-        let others = members.members().filter(|member| is_final && member.replica != former.replica);
+        let others =
+            members.members().filter(|member| is_final && member.replica != former.replica && !member.is_vote_only);
         let given_up = Some(others.map(|member| member.peer_address.clone()).take(u8::MAX.into()).collect());
         Ok(Self { given_up, ..Self::with_id(store, group, me, former.hash_key) })
     }

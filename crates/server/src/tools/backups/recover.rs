@@ -65,7 +65,8 @@ fn make_only_voter(
          Writes that were acknowledged after that may be MISSING. If another voter has survived, do a dry run there,\n\
          too: the one with the higher term, or with the same term and the higher index, has more.\n\
          From now on this node decides alone. These voters are given up: {}.\n\
-         NEVER start them again with the data that they have: empty their data directories first.",
+         NEVER start them again with the data that they have: empty their data directories first.\n\
+         Unless they have initial-members, also set their replicaof to this node.",
         last.index,
         last.term,
         lost.join(" ")

@@ -1,0 +1,94 @@
+//! Lists the addresses at which a server looks for a second master (second_master.rs).
+
+use std::collections::BTreeSet;
+
+use raft::{GroupId, Member, NodeId};
+
+use crate::control_plane::ControlPlane;
+use crate::single_shard::initial_members::InitialMembers;
+use crate::sole_voter;
+
+/// After this time without a message, a server looks at a member's address. Heartbeats come at least every 200 ms.
+const SILENT_MS: u64 = 300;
+
+/// The address of a member, or of a former member, at which another server may have started.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SoughtServer {
+    /// Its address for clients.
+    pub client_address: String,
+    pub(super) peer_address: String,
+    /// `None` if it is no member any more.
+    pub(super) member: Option<NodeId>,
+}
+
+/// What a server knows from its log before it has opened its group. It may wait for the other members for good.
+pub(super) struct StoredGroup {
+    pub(super) id: GroupId,
+    pub(super) me: Member,
+    pub(super) others: Vec<Member>,
+}
+
+/// The servers that may have stopped, and those that a recovery has removed.
+pub fn sought_servers(node: &ControlPlane) -> Vec<SoughtServer> {
+    let silent = silent_members(node).into_iter().filter(|member| !member.is_vote_only).map(|member| SoughtServer {
+        client_address: node.client_address(&member),
+        peer_address: member.peer_address,
+        member: Some(member.node),
+    });
+    silent.chain(former_members(node)).collect()
+}
+
+/// The client ports of the servers that belong to this shard, or did before a recovery.
+pub(super) fn known_ports(node: &ControlPlane) -> BTreeSet<u16> {
+    let status = node.home().status();
+    let members = status.voters.values().chain(status.learners.values());
+    let others = members.filter(|member| member.node != node.id() && !member.is_vote_only);
+    let sought = sought_servers(node).into_iter().map(|server| server.client_address);
+    others.map(|member| node.client_address(member)).chain(sought).filter_map(|at| hostport::port(&at)).collect()
+}
+
+/// A replica leaves silent members to its master, for as long as it hears one.
+fn silent_members(node: &ControlPlane) -> Vec<Member> {
+    let home = node.home();
+    let Some(group) = home.group() else {
+        let stored = node.single_shard().and_then(|shard| shard.stored_group.get());
+        let stored = stored.filter(|stored| !stored.me.is_vote_only && node.superseded_by().is_none());
+        return stored.map_or_else(Vec::new, |stored| stored.others.clone());
+    };
+    if !node.has_peers() || group.me().is_vote_only {
+        return Vec::new();
+    }
+    let status = home.status();
+    let heard_ms = group.heard_ms_ago();
+    let is_long = |silent_ms: Option<u64>| silent_ms.is_none_or(|ms| ms >= SILENT_MS);
+    // The vote of a Sentinel may lead, but it looks for nobody.
+    let master = status.leader.as_ref().filter(|leader| !leader.is_vote_only);
+    let is_silent = |member: &&Member| match master {
+        _ if member.replica == group.me().replica => false,
+        _ if status.leads() => is_long(heard_ms.get(&member.replica).copied()),
+        Some(master) => master.replica == member.replica && is_long(group.silent_ms()),
+        None => status.voters.contains_key(&member.replica),
+    };
+    status.voters.values().chain(status.learners.values()).filter(is_silent).cloned().collect()
+}
+
+/// On a recovered server that is still the only voter: the servers that it has removed, and that have not joined again.
+/// One may have been recovered too, or may start empty.
+fn former_members(node: &ControlPlane) -> Vec<SoughtServer> {
+    let home = node.home();
+    if node.single_shard().is_none() || !home.leads() || !sole_voter::is_alone(node) {
+        return Vec::new();
+    }
+    let listed = InitialMembers::in_settings(&node.config.current(), node.process.member_index);
+    let listed = listed.into_iter().flat_map(|listed| listed.others()).map(|peer| peer.address);
+    let stored = node.local.manifest().peering.into_iter().flat_map(|peering| peering.join_addresses);
+    let mut addresses: BTreeSet<String> = listed.chain(stored).collect();
+    let status = home.status();
+    addresses.retain(|at| status.voters.values().chain(status.learners.values()).all(|one| one.peer_address != *at));
+    let former = |peer_address: String| {
+        let (host, port) = hostport::parse(&peer_address)?;
+        let client_address = hostport::join(host, port.checked_sub(config::PEER_PORT_OFFSET)?);
+        Some(SoughtServer { client_address, peer_address, member: None })
+    };
+    addresses.into_iter().filter_map(former).collect()
+}
