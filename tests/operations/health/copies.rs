@@ -84,6 +84,29 @@ fn nobody_is_fenced_if_no_follower_agrees_with_the_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_disputed_replica_answers_no_linearizable_read_and_gets_no_master_by_its_zone() {
+    let (trio, admin) = trio();
+    let leader = trio.leader();
+    let [one, other] = trio.others(leader)[..] else { panic!("three nodes") };
+    let mut master = trio.nodes[leader].client();
+    assert_eq!(master.run("MSET order paid cart full"), Value::ok());
+    admin.says("check", 0, "copies: 3");
+    let mut odd = trio.nodes[one].client();
+    assert_eq!(odd.run("DEBUG SET-LOCAL order open"), Value::ok());
+    assert_eq!(trio.nodes[other].client().run("DEBUG SET-LOCAL cart empty"), Value::ok());
+    admin.says("check", 5, "order");
+    assert_eq!(odd.run("GET order").text(), "open");
+    assert_eq!(odd.run("CONFIG SET replica-reads linearizable availability-zone home"), Value::ok());
+    assert!(odd.run("GET order").is_error(DIFFERS));
+
+    trio.nodes.iter().for_each(|node| assert_eq!(node.client().run("CONFIG SET leader-zone home"), Value::ok()));
+    // A healthy replica would take over after ten seconds.
+    assert_eq!(master.run("BLPOP never 14"), Value::Null);
+    assert_eq!(trio.leader(), leader);
+}
+
+#[test]
 fn a_replaced_replica_checks_again_when_it_takes_over_from_a_wrong_master() {
     let (trio, admin) = trio();
     let odd = trio.leader();

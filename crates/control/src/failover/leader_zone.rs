@@ -109,6 +109,7 @@ async fn ready_voters(
         voter.node != node.id()
             && status.caught_up.contains(&voter.replica)
             && replica.hears(voter.replica)
+            && !replica.shard.checks.has_found_differing(voter.replica)
             && node.is_visible(group, voter)
             && is_voting_candidate(node, replica, &status, voter)
     };

@@ -98,6 +98,7 @@ pub(super) async fn open_replica(reconciler: &Reconciler, identity: Identity) ->
     replica.shard.role.redirect_by(Box::new(move |slot, client| weak.upgrade()?.cluster()?.moved(slot, client)));
     // Register the replica BEFORE its group is opened, so that messages for the group find the replica and wait.
     reconciler.cluster().replicas.lock().insert(shard, Arc::clone(&replica));
+    replica.shard.checks.heed_unapplied(&reconciler.log_store, group_id).await;
     let group = open_group(reconciler, &identity, replica.machine.clone(), None).await?;
     if reconciler.cluster().replica(shard).is_none_or(|current| !Arc::ptr_eq(&current, &replica)) {
         // The replica was removed in the meantime.

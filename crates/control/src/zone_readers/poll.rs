@@ -78,7 +78,7 @@ async fn readable_group(node: &ControlPlane, replica: &Replica) -> Option<GroupI
     if replica.leads() {
         return Some(group.id());
     }
-    if replica.shard.checks.is_fenced() || replica.shard.follows_source() {
+    if replica.shard.checks.is_suspect() || replica.shard.follows_source() {
         return None;
     }
     let ask = async |leader: &_, group: &_| ask_read_point(node, leader, group, false).await;

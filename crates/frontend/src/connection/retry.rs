@@ -57,7 +57,7 @@ impl Connection {
     /// Waits until an obstacle to reading is gone, or denies the read.
     pub(super) async fn pass_read_barrier(&mut self, obstacle: ReadObstacle) {
         match obstacle {
-            ReadObstacle::Fenced => self.deny_read(shard::DIFFERS),
+            ReadObstacle::Differs => self.deny_read(shard::DIFFERS),
             ReadObstacle::FollowsSource if self.session.proxy.is_for_follower() => self.session.proxy.stop_request(),
             ReadObstacle::FollowsSource => self.exchange.denied = Some(FOLLOWS_SOURCE),
             // No write can be missing.

@@ -45,7 +45,7 @@ pub(super) enum ReadRight {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadObstacle {
     /// A check has found that this follower differs.
-    Fenced,
+    Differs,
     /// Stale reads are forbidden, and the shard follows a server of Redis or has yet to join its master's shard.
     FollowsSource,
     /// This follower must not answer with stale data, or a later check may have fenced it.
@@ -123,7 +123,8 @@ impl<'a> ReadAccess<'a> {
                     return ReadRight::Linearizable;
                 }
                 ServingState::Leading => ReadObstacle::UnconfirmedLeadership,
-                _ if shard.checks.is_fenced() => ReadObstacle::Fenced,
+                _ if forbids_stale && shard.checks.is_suspect() => ReadObstacle::Differs,
+                _ if shard.checks.is_fenced() => ReadObstacle::Differs,
                 _ if matches!(barrier, Barrier::ReadPoint(_)) => return ReadRight::Fresh,
                 _ if shard.checks.is_disputed() => ReadObstacle::NoReadPoint,
                 _ if forbids_stale && (!confirmed || replica.group().is_some()) => ReadObstacle::NoReadPoint,
