@@ -193,3 +193,24 @@ fn the_same_seed_gives_the_same_trace() {
         assert_ne!(one.trace, 0);
     }
 }
+
+fn holds_with_cold_values(modes: &[Mode]) {
+    for &mode in modes {
+        let report = sim::run(mode, sim::FIRST_SPILLING_SEED + 1, None);
+        assert_eq!(report.failure, None, "{mode:?}\n{}", report.plan);
+        assert!(report.load_count > 100, "{mode:?}: only {} cold values were loaded", report.load_count);
+    }
+}
+
+/// Replicas that spill all values after each command stay equal to the others.
+#[test]
+#[ignore = "slow"]
+fn a_shard_holds_with_cold_values() {
+    holds_with_cold_values(&[Mode::Shard, Mode::Waiting, Mode::Scripts, Mode::Memory, Mode::Checks]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_cluster_holds_with_cold_values() {
+    holds_with_cold_values(&[Mode::Moves, Mode::Transactions]);
+}

@@ -91,6 +91,37 @@ fn no_change_depends_on_the_encoder() {
     }
 }
 
+/// One replica spills all values after each command. No reply and no digest may show that.
+#[test]
+fn no_command_can_tell_that_a_value_is_cold() {
+    let (store, mut failures) = (rdb::SpillToMemory::default(), Vec::new());
+    let usual = Settings::new([7, 11]);
+    let extremes = thresholds::extremes(&usual).into_iter().map(|(_, settings)| settings);
+    for settings in extremes.chain([usual]) {
+        scripts().iter().for_each(|path| run_with_cold_values(path, settings, &store, &mut failures));
+    }
+    assert!(failures.is_empty(), "{} failures:\n{}", failures.len(), failures.join("\n"));
+    assert!(store.load_count() > 10_000, "only {} values were loaded", store.load_count());
+}
+
+#[test]
+fn commands_that_need_no_value_load_none() {
+    let (store, mut client) = (rdb::SpillToMemory::default(), Client::new(Settings::new([7, 11])));
+    let lines = ["EXISTS k", "TYPE k", "EXPIRE k 100", "TTL k", "PERSIST k", "SCAN 0", "MEMORY USAGE k", "SADD k x"];
+    for (create, end) in [("SET k v", "SET k w"), ("RPUSH k v", "DEL k"), ("HSET k f v", "UNLINK k")] {
+        client.call(&words("DEL k"));
+        client.call(&words(create));
+        assert_eq!(client.keyspace.spill_all(&store), 1);
+        for line in lines.into_iter().chain([end]) {
+            client.call(&words(line));
+            assert_eq!(store.load_count(), 0, "{line} after {create}");
+        }
+    }
+    client.call(&words("SET k v"));
+    client.keyspace.spill_all(&store);
+    assert_eq!((client.call(&words("GET k")).as_bytes(), store.load_count()), (Some(&b"v"[..]), 1));
+}
+
 #[test]
 fn a_json_write_in_an_entry_of_an_earlier_release_keeps_its_result() {
     for (line, document) in [
@@ -112,6 +143,22 @@ fn a_json_write_in_an_entry_of_an_earlier_release_keeps_its_result() {
         assert_eq!(results[0], document, "{line}");
         assert_ne!(results[1], document, "{line}");
     }
+}
+
+#[test]
+fn copies_of_one_vector_hide_no_other_element_from_vsim() {
+    let (mut client, mut random) = (Client::new(Settings::new([7, 11])), keyspace::Random::new(1));
+    let mut vector = || [(); 24].map(|()| (random.below(2001) as i32 - 1000).to_string()).join(" ");
+    let (copy, originals) = (vector(), (0..200).map(|_| vector()).collect::<Vec<_>>());
+    for (name, vector) in originals.iter().chain(std::iter::repeat_n(&copy, 800)).enumerate() {
+        assert_eq!(client.call(&words(&format!("VADD set VALUES 24 {vector} {name} M 4 EF 20"))), Value::Integer(1));
+    }
+    let finds = |name: &usize| {
+        let reply = client.call(&words(&format!("VSIM set ELE {name} COUNT 1 EF 60")));
+        reply.as_array().unwrap()[0].as_bytes() == Some(name.to_string().as_bytes())
+    };
+    let found_count = (0..originals.len()).filter(finds).count();
+    assert!(found_count >= 195, "{found_count}");
 }
 
 /// Every data command has a golden script that is named after it.
@@ -218,6 +265,31 @@ fn run_with(path: &Path, thresholds: &str, settings: Settings, failures: &mut Ve
                     });
                     failures.push(format!("{position}: {line}\n  usually {usual}\n  then    {other}"));
                 }
+            }
+        }
+    }
+}
+
+fn run_with_cold_values(path: &Path, settings: Settings, store: &rdb::SpillToMemory, failures: &mut Vec<String>) {
+    let mut clients = [(); 2].map(|()| Client::new(settings));
+    for step in steps(path) {
+        match step {
+            Step::Advance(ms) => clients.iter_mut().for_each(|client| client.now_ms += ms),
+            Step::SetProtocol(protocol) => clients.iter_mut().for_each(|client| client.protocol = protocol),
+            Step::SetAccessTracking(accesses) => {
+                clients.iter_mut().for_each(|client| client.keyspace.set_accesses(accesses));
+            }
+            Step::Call { line_number, line, .. } => {
+                let [resident, cold] = clients.each_mut().map(|client| {
+                    let mut shown = String::new();
+                    render(&client.call(&words(&line)), "", &mut shown);
+                    (shown, client.keyspace.digest())
+                });
+                if resident != cold {
+                    let position = format!("{}:{line_number}", path.display());
+                    failures.push(format!("{position}: {line}\n  resident {resident:.300?}\n  cold     {cold:.300?}"));
+                }
+                clients[1].keyspace.spill_all(store);
             }
         }
     }

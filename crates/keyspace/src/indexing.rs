@@ -10,9 +10,9 @@ use std::any::Any;
 
 use slot::{Slot, SlotSet};
 
+use crate::Value;
 use crate::keyspace::{Found, Keyspace};
 use crate::layout::database::Database;
-use crate::layout::record::Body;
 use crate::values::collection::{Collection, ValueType};
 
 /// Something that is slow to free.
@@ -215,17 +215,13 @@ impl Keyspace {
     /// A key of database 0 that is a hash or a module value, even if it has expired.
     pub fn key_to_index(&self, key: &[u8]) -> Option<IndexedKey> {
         let location = self.location(0, key);
-        let Found { record, part } = self.indexed_databases().find_map(|database| {
+        let found = self.indexed_databases().find_map(|database| {
             let part = database.part(location.slot, location.hash)?;
             Some(Found { record: part.find(location.hash, key)?, part })
         })?;
-        let value = match record.body {
-            Body::PackedHash { block } => Collection::of_block(block),
-            Body::OutOfLine { value_type: ValueType::Hash | ValueType::Module, location } => {
-                part.value(location).clone()
-            }
-            _ => return None,
-        };
+        let record = found.record;
+        let is_indexable = matches!(record.value_type(), ValueType::Hash | ValueType::Module);
+        let Value::Collection(value) = is_indexable.then(|| found.to_value())? else { return None };
         Some(IndexedKey { value, expires_at_ms: record.expires_at_ms, revision: record.revision })
     }
 

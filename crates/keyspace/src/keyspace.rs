@@ -20,10 +20,11 @@ use crate::layout::database::Database;
 use crate::layout::part::{Partition, hash_of};
 use crate::layout::record::Body;
 use crate::layout::records::StoredRecord;
+use crate::layout::stored::Content;
 use crate::removal::access::Accesses;
 use crate::removal::pinned::PinnedKeys;
 use crate::settings::Settings;
-use crate::values::collection::{Collection, CollectionValue, StoredOutOfLine, Value};
+use crate::values::collection::{Collection, CollectionValue, StoredOutOfLine, Value, ValueType};
 use crate::values::hash::{HashValue, HashView};
 use crate::values::module::ModuleValue;
 
@@ -71,33 +72,58 @@ pub(crate) struct Found<'a> {
 }
 
 impl<'a> Found<'a> {
+    /// The key's value. A cold one is loaded.
+    #[inline]
+    pub(crate) fn content(self) -> Content<'a> {
+        match self.record.body {
+            Body::Inline { bytes, raw } => Content::Inline { bytes, raw },
+            Body::PackedHash { block } => Content::PackedHash { block },
+            Body::OutOfLine { location, .. } => Content::OutOfLine(self.part.value(location)),
+            Body::Cold { location, .. } => self.part.cold_value(location).content(),
+        }
+    }
+
+    /// Like [`Self::content`], but loads no value of another type.
+    #[inline]
+    pub(crate) fn content_of(self, value_type: ValueType) -> Result<Content<'a>, DataError> {
+        if self.record.value_type() == value_type { Ok(self.content()) } else { Err(DataError::WrongType) }
+    }
+
+    /// The bytes of the key and its value, whether that is resident or not.
+    pub(crate) fn allocated_bytes(self) -> usize {
+        self.record.allocated_bytes() + self.record.place().map_or(0, |place| self.part.stored(place).allocated_bytes())
+    }
+
     /// The key's out-of-line value, if it is of this type.
     pub(crate) fn value<T: StoredOutOfLine>(self) -> Result<&'a T, DataError> {
-        let location = self.record.location().ok_or(DataError::WrongType)?;
-        T::of_collection(self.part.value(location)).ok_or(DataError::WrongType)
+        match self.content_of(T::TYPE)? {
+            Content::OutOfLine(collection) => T::of_collection(collection).ok_or(DataError::WrongType),
+            Content::Inline { .. } | Content::PackedHash { .. } => Err(DataError::WrongType),
+        }
     }
 
     /// The name of the value's type, as TYPE replies it.
     pub(crate) fn type_name(self) -> &'a str {
-        self.value::<ModuleValue>().map_or_else(|_| self.record.value_type().name(), |value| value.name_and_version().0)
+        let module = self.record.location().and_then(|location| ModuleValue::of_collection(self.part.value(location)));
+        module.map_or_else(|| self.record.value_type().name(), |value| value.name_and_version().0)
     }
 
     /// Returns the key's value as an owned [`Value`]. An out-of-line value is shared, not copied.
     pub(crate) fn to_value(self) -> Value {
-        match self.record.body {
-            Body::Inline { bytes, raw } => Value::String(bytes.to_vec(), raw),
-            Body::PackedHash { block } => Value::Collection(Collection::of_block(block)),
-            Body::OutOfLine { location, .. } => Value::Collection(self.part.value(location).clone()),
+        match self.content() {
+            Content::Inline { bytes, raw } => Value::String(bytes.to_vec(), raw),
+            Content::PackedHash { block } => Value::Collection(Collection::of_block(block)),
+            Content::OutOfLine(collection) => Value::Collection(collection.clone()),
         }
     }
 
     /// The key's value, if it is of the type hash.
     fn hash(self) -> Result<HashView<'a>, DataError> {
-        match self.record.body {
-            Body::PackedHash { block } => Ok(HashView::of_block(block)),
-            Body::Inline { .. } => Err(DataError::WrongType),
-            Body::OutOfLine { location, .. } => {
-                HashValue::of_collection(self.part.value(location)).map(HashValue::view).ok_or(DataError::WrongType)
+        match self.content_of(ValueType::Hash)? {
+            Content::PackedHash { block } => Ok(HashView::of_block(block)),
+            Content::Inline { .. } => Err(DataError::WrongType),
+            Content::OutOfLine(collection) => {
+                HashValue::of_collection(collection).map(HashValue::view).ok_or(DataError::WrongType)
             }
         }
     }

@@ -9,3 +9,4 @@ pub(crate) mod part;
 pub(crate) mod record;
 pub(crate) mod records;
 pub(crate) mod span;
+pub(crate) mod stored;

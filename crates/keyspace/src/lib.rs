@@ -11,7 +11,8 @@
 //!    slot (a Fenwick tree) and the expiry index.
 //! 3. A `SlotSpan` divides its keys into partitions by (slot, hash).
 //! 4. A `Partition` has one record for each key, with the key's name, its expiry time and a short value. Any other
-//!    value is a [`Collection`] next to the records, and the record has its location.
+//!    value is a [`Collection`] next to the records, and the record has its location. A *cold* value is in a
+//!    [`SpillStore`] instead.
 //!
 //! Invariants:
 //!
@@ -52,6 +53,7 @@
 
 mod by_slot;
 mod changes;
+mod cold;
 mod context;
 mod digest;
 mod error;
@@ -80,6 +82,7 @@ pub use changes::edit::Edit;
 pub use changes::effects::{Effects, Expired, TouchedKey};
 pub use changes::events::{Event, EventClass, EventClasses};
 pub use changes::watch::WatchMark;
+pub use cold::{SpillStore, SpilledValue};
 pub use context::{Context, DATABASE_COUNT, Semantics};
 pub use digest::Digest;
 pub use error::DataError;

@@ -17,8 +17,9 @@ use crate::changes::events::EventClasses;
 use crate::context::DATABASE_COUNT;
 use crate::keyspace::Keyspace;
 use crate::layout::database::Database;
-use crate::layout::part::{NewBody, Removed, Stamp, hash_of};
+use crate::layout::part::{Removed, Stamp, hash_of};
 use crate::layout::span::{SPAN_COUNT, SlotSpan, slots_of};
+use crate::layout::stored::NewBody;
 use crate::values::collection::{Collection, Value};
 
 impl Keyspace {
@@ -39,9 +40,8 @@ impl Keyspace {
     pub fn remove_importing(&mut self, database: usize, key: &[u8]) {
         self.with_importing(|keyspace| {
             let location = keyspace.location(database, key);
-            if let Some(Value::Collection(collection)) = keyspace.unlink_at(location, key).map(|removed| removed.value)
-            {
-                keyspace.discard(collection);
+            if let Some(removed) = keyspace.unlink_at(location, key) {
+                keyspace.discard_taken(removed.value);
             }
         });
     }
@@ -211,11 +211,8 @@ fn move_key(from: &mut Database, to: &mut Database, hash_key: [u64; 2], (slot, h
     let Removed { value, expires_at_ms, revision, bytes } = part.remove(hash, key).expect("the key is there");
     from.count_removed(slot, hash);
     from.account(slot, bytes, 0);
-    let field_expiry_ms = match &value {
-        Value::Collection(collection) => collection.next_expiry_ms(),
-        Value::String(..) => None,
-    };
-    if let Value::Collection(collection) = &value {
+    let field_expiry_ms = value.collection().and_then(Collection::next_expiry_ms);
+    if let Some(collection) = value.collection() {
         collection.labels().into_iter().for_each(|labels| move_labels(from, to, key, labels));
         from.large_values.change(slot, collection.module_bytes(), 0);
         to.large_values.change(slot, 0, collection.module_bytes());
@@ -223,13 +220,7 @@ fn move_key(from: &mut Database, to: &mut Database, hash_key: [u64; 2], (slot, h
     let number = slot.number();
     from.expiries.change(expires_at_ms, None, number, hash);
     from.field_expiries.change(field_expiry_ms, None, number, hash);
-    let body = match &value {
-        Value::String(bytes, raw) => NewBody::Inline(bytes, *raw),
-        Value::Collection(Collection::Hash(small)) if let Some(block) = small.small_block() => {
-            NewBody::PackedHash(block)
-        }
-        Value::Collection(collection) => NewBody::OutOfLine(collection.clone()),
-    };
+    let body = value.to_body();
     let out_of_line_bytes = body.out_of_line_bytes();
     let stamp = Stamp { revision, expires_at_ms, access_mark, keeps_mark: false };
     let put = to.part_or_new(slot, hash).put(&stamp, hash, key, body);

@@ -70,6 +70,8 @@ pub struct Start {
     pub ask_disk_space: Box<dyn Fn() -> Option<DiskSpace> + Send + Sync>,
     /// Creates the marker that names the item in which a replica has died.
     pub open_crash_marker: OpenCrashMarker,
+    /// For tests: the store to which replicas spill all values after each command.
+    pub spills_all_to: Option<Arc<dyn shard::SpillStore>>,
     /// Opens the peer port when this server gets peers without `initial-members`.
     pub open_port: OpenPort,
     /// For a vote-only node: the shard in which it asks to become a voter.
@@ -108,6 +110,7 @@ impl Node {
             disk_space: start.ask_disk_space,
             record_data_bytes: setup.record_data_bytes(),
             open_crash_marker: start.open_crash_marker,
+            spills_all_to: start.spills_all_to,
         };
         let options = ControlPlaneOptions {
             id: start.id,

@@ -34,6 +34,7 @@ mod payload;
 mod read;
 mod save;
 mod snapshot;
+mod spill;
 mod stream;
 mod string;
 mod value_type;
@@ -54,5 +55,6 @@ pub use payload::{
 };
 pub use save::without_empty_chunks;
 pub use snapshot::{FIRST_FORMAT, FORMAT, Restored, SnapshotReader, SnapshotWriter};
+pub use spill::SpillToMemory;
 pub use stream::redis8::needs_redis_8;
 pub use write::FieldTtls;

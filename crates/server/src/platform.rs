@@ -190,6 +190,7 @@ fn without_disk(config: &Config, id: NodeId, tls: &Tls, audit: Arc<AuditTrail>) 
         audit,
         ask_disk_space: Box::new(|| None),
         open_crash_marker: Box::new(|_| None),
+        spills_all_to: None,
     })
 }
 

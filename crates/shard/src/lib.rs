@@ -88,6 +88,7 @@ pub use health::VoterReport;
 pub use import::{Import, Stage, one_line};
 pub use importer::{ImportStopped, Importer};
 pub use inbox::{Delivery, Inbox, Returned};
+pub use keyspace::SpillStore;
 pub use limits::frozen_views::ViewGuard;
 pub use limits::headroom::Headroom;
 pub use limits::memory::{Admission, MemoryGauge};
@@ -100,6 +101,7 @@ pub use log_time::newest_entry_time_ms;
 pub use log_users::logged_users;
 pub use pubsub::message::PubSubMessage;
 pub use pubsub::subscribers::{CountSubscribers, NodeSubscribers};
+pub use rdb::SpillToMemory;
 pub use refusals::{
     BUSY, DIFFERS, MASTERDOWN, MISCONF, NO_SWAPDB, NODE_OOM, NOREPLICAS, OOM, READONLY, TOO_LARGE, UNCERTAIN,
     WriteRefusal, exec_abort,

@@ -141,6 +141,11 @@ impl StateMachine {
         assert!(self.hooks.marker.set(marker).is_ok(), "a replica opens its group once");
     }
 
+    /// For tests: spills all values after each item of the log. Call it once, before the first entry.
+    pub fn spill_all_to(&self, store: Arc<dyn keyspace::SpillStore>) {
+        assert!(self.hooks.spills_all_to.set(store).is_ok(), "a replica has one store");
+    }
+
     /// Makes these items fail. Call it once, before the first entry.
     pub(crate) fn skip(&self, items: BTreeSet<ItemId>) {
         assert!(self.hooks.skipped.set(items).is_ok(), "a replay has one list of skips");

@@ -180,6 +180,13 @@ impl Host {
             log_store: DynLogStore::new(self.disk.clone()),
             log_bounds: LOG_BOUNDS,
             open_crash_marker: Box::new(|_| None),
+            spills_all_to: self
+                .world
+                .trace
+                .spill_store
+                .clone()
+                .filter(|_| number.is_multiple_of(2))
+                .map(|store| store as _),
             network: Box::new(move |peers| {
                 (DynTransport::new(transport), vec![Box::pin(inbox.serve(number, net, peers))])
             }),

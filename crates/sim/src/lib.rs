@@ -47,5 +47,5 @@ mod tasks;
 mod trace;
 mod workload;
 
-pub use mode::{Mode, Report, run};
+pub use mode::{FIRST_SPILLING_SEED, Mode, Report, run};
 pub use trace::Show;

@@ -2,6 +2,9 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
+use std::sync::Arc;
+
+use node::SpillToMemory;
 
 use crate::run::{RunOutcome, Scenario as _, in_virtual_time};
 use crate::seed::Seed;
@@ -52,6 +55,8 @@ pub struct Report {
     pub figures: String,
     /// How many operations clients got replies to.
     pub completed_count: usize,
+    /// How often a cold value was loaded.
+    pub load_count: usize,
     /// The hash of everything that happened. The same seed gives the same hash.
     pub trace: u64,
     /// Why the run failed, if it did.
@@ -60,6 +65,9 @@ pub struct Report {
 
 /// A closure that starts a run with this trace. It must be called inside the run's runtime.
 type RunStarter = Box<dyn FnOnce(Trace) -> Pin<Box<dyn Future<Output = RunOutcome>>>>;
+
+/// In a run with this seed or a higher one, every second host spills all values after each command.
+pub const FIRST_SPILLING_SEED: u64 = 1_000_000;
 
 /// Runs one seed. `show` gets every event as a line.
 pub fn run(mode: Mode, seed: u64, show: Option<Show>) -> Report {
@@ -98,7 +106,8 @@ pub fn run(mode: Mode, seed: u64, show: Option<Show>) -> Report {
             (format!("{plan:?}"), start)
         }
     };
-    let mut report = Report { seed, plan, figures: String::new(), completed_count: 0, trace: 0, failure: None };
+    let mut report =
+        Report { seed, plan, figures: String::new(), completed_count: 0, load_count: 0, trace: 0, failure: None };
     let ran = catch_unwind(AssertUnwindSafe(|| simulate(root, show, ready, &mut report)));
     report.failure = match ran {
         Ok(Ok(())) => None,
@@ -109,11 +118,14 @@ pub fn run(mode: Mode, seed: u64, show: Option<Show>) -> Report {
 }
 
 fn simulate(seed: Seed, show: Option<Show>, ready: RunStarter, report: &mut Report) -> Result<(), String> {
+    let store = (report.seed >= FIRST_SPILLING_SEED).then(Arc::<SpillToMemory>::default);
     let (ended, trace) = in_virtual_time(seed, async {
-        let trace = Trace::new(show);
+        let mut trace = Trace::new(show);
+        trace.spill_store.clone_from(&store);
         (ready(trace.clone()).await, trace.hash())
     })?;
     (report.completed_count, report.trace) = (ended.completed_count, trace);
+    report.load_count = store.map_or(0, |store| store.load_count());
     report.figures = ended.figures;
     ended.result
 }

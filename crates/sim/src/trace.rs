@@ -32,7 +32,11 @@ const EVENTS_MAX: u64 = 20_000_000;
 
 /// The trace of one run. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Trace(Arc<Mutex<Inner>>);
+pub(crate) struct Trace {
+    inner: Arc<Mutex<Inner>>,
+    /// Set in a run whose hosts spill values. It counts the loads.
+    pub(crate) spill_store: Option<Arc<node::SpillToMemory>>,
+}
 
 struct Inner {
     start: Instant,
@@ -44,12 +48,13 @@ struct Inner {
 impl Trace {
     /// Creates an empty trace that begins now.
     pub(crate) fn new(show: Option<Show>) -> Self {
-        Self(Arc::new(Mutex::new(Inner { start: Instant::now(), hash: 0xcbf2_9ce4_8422_2325, events: 0, show })))
+        let inner = Inner { start: Instant::now(), hash: 0xcbf2_9ce4_8422_2325, events: 0, show };
+        Self { inner: Arc::new(Mutex::new(inner)), spill_store: None }
     }
 
     /// Records an event of host or client `who`. `bytes` is its content.
     pub(crate) fn record(&self, topic: Topic, who: usize, what: &str, bytes: &[u8]) {
-        let mut inner = self.0.lock();
+        let mut inner = self.inner.lock();
         let at = inner.start.elapsed();
         inner.mix(&(topic as u64).to_le_bytes());
         inner.mix(&(who as u64).to_le_bytes());
@@ -65,7 +70,7 @@ impl Trace {
 
     /// The hash of all events so far.
     pub(crate) fn hash(&self) -> u64 {
-        self.0.lock().hash
+        self.inner.lock().hash
     }
 }
 

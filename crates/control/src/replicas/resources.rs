@@ -37,6 +37,8 @@ pub struct ReplicaResources {
     pub record_data_bytes: Box<dyn Fn(u64) + Send + Sync>,
     /// Creates the crash marker of a replica.
     pub open_crash_marker: OpenCrashMarker,
+    /// For tests: the store to which replicas spill all values after each command.
+    pub spills_all_to: Option<Arc<dyn shard::SpillStore>>,
 }
 
 impl ReplicaResources {
@@ -64,6 +66,7 @@ impl ReplicaResources {
         let replica = Replica::new(fence, inboxes, clock.clone(), on_settings, stats, &self.workers)?;
         let database_count = u8::try_from(config.current().database_count()).expect("there are 16 databases");
         replica.shard.batches.open_databases.store(database_count, Ordering::Relaxed);
+        self.spills_all_to.iter().for_each(|store| replica.machine.spill_all_to(Arc::clone(store)));
         applied.track(&replica, copy);
         Ok(replica)
     }

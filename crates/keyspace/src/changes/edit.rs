@@ -9,8 +9,8 @@ use crate::context::Context;
 use crate::error::DataError;
 use crate::keyspace::{KeyLocation, Keyspace};
 use crate::labels::Labels;
-use crate::layout::part::NewBody;
 use crate::layout::record::Body;
+use crate::layout::stored::NewBody;
 use crate::values::collection::{Collection, CollectionValue};
 
 /// If a command removes fewer elements than this, they are freed at once, not on a background thread.
@@ -122,6 +122,10 @@ impl Keyspace {
             }
             Body::PackedHash { block } => {
                 (Arc::new(T::of_block(block).ok_or(DataError::WrongType)?), ValueStorage::Record)
+            }
+            Body::Cold { value_type, .. } if value_type == T::TYPE => {
+                self.warm(location, key);
+                return self.edit_at(location, key);
             }
             _ => return Err(DataError::WrongType),
         };

@@ -7,10 +7,11 @@
 
 use crate::changes::undo_log::{Form, KeyToRestore, SavedMetadata, StartCounters};
 use crate::keyspace::{Found, KeyLocation, Keyspace};
-use crate::layout::part::{NewBody, Partition, Stamp};
+use crate::layout::part::{Partition, Stamp};
 use crate::layout::record::Body;
+use crate::layout::stored::{Content, NewBody};
 use crate::values::collection::Collection;
-use crate::{Database, Effects, Value};
+use crate::{Database, Effects};
 
 impl Keyspace {
     /// Starts the undo log, so that the keyspace can return to its current state. [`Keyspace::keep_changes`] or
@@ -77,8 +78,8 @@ impl Keyspace {
         let KeyToRestore { database, slot, hash, name, was, bytes, value } = undone;
         let location = KeyLocation { database, slot, hash };
         let Some(SavedMetadata { revision, expires_at_ms, access_mark, form }) = was else {
-            if let Some(Value::Collection(collection)) = self.unlink_at(location, name).map(|removed| removed.value) {
-                self.discard(collection);
+            if let Some(removed) = self.unlink_at(location, name) {
+                self.discard_taken(removed.value);
             }
             return;
         };
@@ -122,6 +123,11 @@ impl Keyspace {
             Body::Inline { bytes, raw } => (Form::Inline { raw }, bytes, None),
             Body::PackedHash { block } => (Form::PackedHash, block, None),
             Body::OutOfLine { location, .. } => (Form::OutOfLine, &[][..], Some(out_of_line(part, location))),
+            Body::Cold { location, .. } => match part.cold_value(location).content() {
+                Content::Inline { bytes, raw } => (Form::Inline { raw }, bytes, None),
+                Content::PackedHash { block } => (Form::PackedHash, block, None),
+                Content::OutOfLine(collection) => (Form::OutOfLine, &[][..], Some(collection.clone())),
+            },
         };
         let access_mark = record.access_mark();
         let was = SavedMetadata { revision: record.revision, expires_at_ms: record.expires_at_ms, access_mark, form };

@@ -166,9 +166,7 @@ impl Keyspace {
 
     /// The bytes of memory that a key and its value take.
     pub fn key_bytes(&self, context: &Context, key: &[u8]) -> Option<usize> {
-        let found = self.inspect(context, key)?;
-        let out_of_line = found.record.location().map_or(0, |location| found.part.value(location).allocated_bytes());
-        Some(found.record.allocated_bytes() + out_of_line)
+        self.inspect(context, key).map(Found::allocated_bytes)
     }
 
     /// Returns a copy of a key's value, with its expiry time. An out-of-line value is shared, not copied.

@@ -3,8 +3,8 @@
 use super::{KeyLocation, Keyspace};
 use crate::changes::deletions::Deletions;
 use crate::context::DATABASE_COUNT;
-use crate::layout::part::NewBody;
 use crate::layout::record::REVISION_MAX;
+use crate::layout::stored::NewBody;
 use crate::settings::Settings;
 use crate::snapshot::frozen::FrozenKey;
 use crate::values::collection::Value;

@@ -6,7 +6,8 @@ use crate::changes::effects::TouchedKey;
 use crate::changes::events::EventClass;
 use crate::context::Context;
 use crate::layout::database::Database;
-use crate::layout::part::{NewBody, Removed, Stamp};
+use crate::layout::part::{Removed, Stamp};
+use crate::layout::stored::{NewBody, Stored, Taken};
 use crate::removal::access::Accesses;
 use crate::values::collection::{Collection, Value};
 
@@ -42,9 +43,7 @@ impl Keyspace {
         self.report(location, EventClass::Expired, "expired", key);
         self.assign_revision();
         self.record_deleted(location, removed.revision);
-        if let Value::Collection(collection) = removed.value {
-            self.discard(collection);
-        }
+        self.discard_taken(removed.value);
     }
 
     /// Returns the revision of the running command, and marks the command as a change. The first call within a command
@@ -71,6 +70,12 @@ impl Keyspace {
     pub(crate) fn discard(&mut self, collection: Collection) {
         if collection.is_slow_to_free() {
             self.effects.discarded.push(collection);
+        }
+    }
+
+    pub(crate) fn discard_taken(&mut self, value: Taken) {
+        if let Taken::Resident(Value::Collection(collection)) = value {
+            self.discard(collection);
         }
     }
 
@@ -117,31 +122,37 @@ impl Keyspace {
         let labels = if let NewBody::OutOfLine(collection) = &new { collection.labels().cloned() } else { None };
         let module_bytes = if let NewBody::OutOfLine(collection) = &new { collection.module_bytes() } else { 0 };
         let put = database.part_or_new(location.slot, location.hash).put(stamp, location.hash, key, new);
-        let module_bytes_before = put.collection.as_ref().map_or(0, Collection::module_bytes);
+        let before = put.stored.as_ref().and_then(Stored::resident);
+        let module_bytes_before = before.map_or(0, Collection::module_bytes);
         database.large_values.change(location.slot, module_bytes_before, module_bytes);
-        let labels_before = put.collection.as_ref().and_then(Collection::labels);
+        let labels_before = before.and_then(Collection::labels);
         database.labels.change(key, labels_before, labels.as_ref());
         self.indexing.record_labelled(labels_before.is_some() || labels.is_some());
         database.count_put(hash_key, location.slot, location.hash, put.replaced.is_none());
         let slot = location.slot.number();
         let before_ms = put.replaced.flatten();
         database.expiries.change(before_ms, expires_at_ms, slot, location.hash);
-        let field_before_ms = put.collection.as_ref().and_then(Collection::next_expiry_ms);
+        let field_before_ms = before.and_then(Collection::next_expiry_ms);
         database.field_expiries.change(field_before_ms, field_expiry_ms, slot, location.hash);
         database.account(location.slot, put.record_bytes.0, put.record_bytes.1 + out_of_line_bytes);
-        if let Some(collection) = put.collection {
-            database.account(location.slot, collection.allocated_bytes(), 0);
-            self.discard(collection);
+        if let Some(stored) = put.stored {
+            database.account(location.slot, stored.allocated_bytes(), 0);
+            self.discard_taken(stored.into());
         }
         put.replaced
     }
 
     /// Removes a key, and returns its value and expiry time.
     pub(crate) fn take_at(&mut self, location: KeyLocation, key: &[u8]) -> Option<(Value, Option<u64>)> {
+        self.delete_at(location, key).map(|removed| (removed.value.into_value(), removed.expires_at_ms))
+    }
+
+    /// Removes a key, and records the deletion.
+    fn delete_at(&mut self, location: KeyLocation, key: &[u8]) -> Option<Removed> {
         let removed = self.unlink_at(location, key)?;
         let revision = self.assign_revision();
         self.record_deleted(location, revision);
-        Some((removed.value, removed.expires_at_ms))
+        Some(removed)
     }
 
     /// Removes a key and updates counts, expiry indexes and totals, but does not record the deletion.
@@ -153,7 +164,7 @@ impl Keyspace {
         let removed = database.part_mut(location.slot, location.hash)?.remove(location.hash, key)?;
         database.count_removed(location.slot, location.hash);
         database.expiries.change(removed.expires_at_ms, None, location.slot.number(), location.hash);
-        let collection = if let Value::Collection(collection) = &removed.value { Some(collection) } else { None };
+        let collection = removed.value.collection();
         let field_expiry_ms = collection.and_then(Collection::next_expiry_ms);
         database.field_expiries.change(field_expiry_ms, None, location.slot.number(), location.hash);
         let labels = collection.and_then(Collection::labels);
@@ -171,10 +182,8 @@ impl Keyspace {
 
     /// Removes a key; returns whether it existed.
     pub(crate) fn remove_at(&mut self, location: KeyLocation, key: &[u8]) -> bool {
-        let Some((value, _)) = self.take_at(location, key) else { return false };
-        if let Value::Collection(collection) = value {
-            self.discard(collection);
-        }
+        let Some(removed) = self.delete_at(location, key) else { return false };
+        self.discard_taken(removed.value);
         true
     }
 

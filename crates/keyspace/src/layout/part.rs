@@ -13,10 +13,12 @@
 use siphasher::sip::SipHasher13;
 use slot::Slot;
 
+use crate::cold::ColdValue;
 use crate::layout::fetch::LINE_BYTES;
 use crate::layout::record::{Body, Record};
 use crate::layout::records::{Records, StoredRecord, maybe_shrink, push};
 use crate::layout::span::position;
+use crate::layout::stored::{NewBody, Stored, Taken};
 use crate::values::collection::{Collection, Value};
 
 /// How many fingerprints are compared at once.
@@ -40,37 +42,15 @@ fn fingerprint_of(hash: u64) -> u16 {
 pub(crate) struct Partition {
     fingerprints: Vec<u16>,
     records: Records,
-    values: Vec<Option<Collection>>,
-}
-
-/// The new value of a key.
-pub(crate) enum NewBody<'a> {
-    /// A string of at most [`crate::INLINE_BYTES_MAX`] bytes, and whether OBJECT ENCODING reports it as `raw`.
-    Inline(&'a [u8], bool),
-    /// The bytes of a packed (`listpack`) hash that fits into the key's record.
-    PackedHash(&'a [u8]),
-    /// Any other value, which is stored out of line.
-    OutOfLine(Collection),
-}
-
-impl NewBody<'_> {
-    /// The bytes of the out-of-line value.
-    pub(crate) fn out_of_line_bytes(&self) -> usize {
-        if let Self::OutOfLine(collection) = self { collection.allocated_bytes() } else { 0 }
-    }
-
-    /// The earliest expiry time among the value's elements.
-    pub(crate) fn next_expiry_ms(&self) -> Option<u64> {
-        if let Self::OutOfLine(collection) = self { collection.next_expiry_ms() } else { None }
-    }
+    values: Vec<Option<Stored>>,
 }
 
 /// What [`Partition::put`] or [`Partition::restamp`] replaced, so that the caller can update its totals.
 pub(crate) struct Put {
     /// The key's previous expiry time, if the key existed.
     pub(crate) replaced: Option<Option<u64>>,
-    /// The key's previous out-of-line value.
-    pub(crate) collection: Option<Collection>,
+    /// The key's previous out-of-line or cold value.
+    pub(crate) stored: Option<Stored>,
     /// The size of the key's record before and after the write, without out-of-line values.
     pub(crate) record_bytes: (usize, usize),
 }
@@ -84,7 +64,7 @@ pub(crate) struct HashedRecord<'a> {
 
 /// A key that was removed.
 pub(crate) struct Removed {
-    pub(crate) value: Value,
+    pub(crate) value: Taken,
     pub(crate) expires_at_ms: Option<u64>,
     /// The revision of the command that changed it last.
     pub(crate) revision: u64,
@@ -175,15 +155,14 @@ impl Partition {
         let found = self.index_of(hash, key);
         let before = found.map(|index| {
             let record = self.records.get(index);
-            (record.expires_at_ms, record.allocated_bytes(), record.location())
+            (record.expires_at_ms, record.allocated_bytes(), record.place())
         });
-        let collection = before.and_then(|(.., location)| location).map(|location| self.release(location));
+        let stored = before.and_then(|(.., location)| location).map(|location| self.release(location));
         let body = match new {
             NewBody::Inline(bytes, raw) => Body::Inline { bytes, raw },
             NewBody::PackedHash(block) => Body::PackedHash { block },
-            NewBody::OutOfLine(collection) => {
-                Body::OutOfLine { value_type: collection.value_type(), location: self.store(collection) }
-            }
+            NewBody::OutOfLine(collection) => self.store(Stored::Resident(collection)),
+            NewBody::Cold(cold) => self.store(Stored::Cold(cold)),
         };
         let record = Record { key, revision: stamp.revision, expires_at_ms: stamp.expires_at_ms, body };
         let index = found.unwrap_or(self.records.len());
@@ -199,7 +178,7 @@ impl Partition {
         let after_bytes = self.records.get(index).allocated_bytes();
         let (replaced, before_bytes) =
             before.map_or((None, 0), |(expires_at_ms, bytes, _)| (Some(expires_at_ms), bytes));
-        Put { replaced, collection, record_bytes: (before_bytes, after_bytes) }
+        Put { replaced, stored, record_bytes: (before_bytes, after_bytes) }
     }
 
     /// Changes only the revision and the expiry time of an existing key. `scratch` is a buffer to be reused.
@@ -219,10 +198,11 @@ impl Partition {
             Body::Inline { bytes, raw } => Body::Inline { bytes: copied(scratch, bytes), raw },
             Body::PackedHash { block } => Body::PackedHash { block: copied(scratch, block) },
             Body::OutOfLine { value_type, location } => Body::OutOfLine { value_type, location },
+            Body::Cold { value_type, location } => Body::Cold { value_type, location },
         };
         self.records.replace(index, &Record { key, revision, expires_at_ms, body });
         let after_bytes = self.records.get(index).allocated_bytes();
-        Put { replaced: Some(before_ms), collection: None, record_bytes: (before_bytes, after_bytes) }
+        Put { replaced: Some(before_ms), stored: None, record_bytes: (before_bytes, after_bytes) }
     }
 
     /// Removes a key and its out-of-line value.
@@ -230,15 +210,14 @@ impl Partition {
         let index = self.index_of(hash, key)?;
         let record = self.records.get(index);
         let (expires_at_ms, revision, record_bytes) = (record.expires_at_ms, record.revision, record.allocated_bytes());
-        let is_out_of_line = record.location().is_some();
-        let value = match record.body {
-            Body::Inline { bytes, raw } => Value::String(bytes.to_vec(), raw),
-            Body::PackedHash { block } => Value::Collection(Collection::of_block(block)),
-            Body::OutOfLine { location, .. } => Value::Collection(self.release(location)),
-        };
-        let out_of_line_bytes = match (&value, is_out_of_line) {
-            (Value::Collection(collection), true) => collection.allocated_bytes(),
-            _ => 0,
+        let (value, out_of_line_bytes) = match record.body {
+            Body::Inline { bytes, raw } => (Taken::Resident(Value::String(bytes.to_vec(), raw)), 0),
+            Body::PackedHash { block } => (Taken::Resident(Value::Collection(Collection::of_block(block))), 0),
+            Body::OutOfLine { location, .. } | Body::Cold { location, .. } => {
+                let stored = self.release(location);
+                let bytes = stored.allocated_bytes();
+                (stored.into(), bytes)
+            }
         };
         self.records.swap_remove(index);
         self.fingerprints.swap_remove(index);
@@ -266,42 +245,56 @@ impl Partition {
         sorted
     }
 
-    /// The out-of-line value at `location`, the index that is stored in its key's record.
-    pub(crate) fn value(&self, location: u32) -> &Collection {
+    /// What is at `location`, the index that is stored in a key's record.
+    pub(crate) fn stored(&self, location: u32) -> &Stored {
         self.values[location as usize].as_ref().expect("a body names a place that is taken")
     }
 
-    /// All out-of-line values.
-    pub(crate) fn values(&self) -> impl Iterator<Item = &Collection> {
-        self.values.iter().flatten()
+    /// The value of a [`Body::OutOfLine`].
+    pub(crate) fn value(&self, location: u32) -> &Collection {
+        self.stored(location).resident().expect("the body says that the value is resident")
     }
 
-    /// Takes an out-of-line value out of the partition temporarily. [`Partition::put_back`] must follow before anything
-    /// else is stored.
+    /// The value of a [`Body::Cold`].
+    pub(crate) fn cold_value(&self, location: u32) -> &ColdValue {
+        let Stored::Cold(cold) = self.stored(location) else { unreachable!("the body says that the value is cold") };
+        cold
+    }
+
+    /// The records whose values are out of line or cold. Reads no record of a partition that has none.
+    pub(crate) fn places(&self) -> impl Iterator<Item = StoredRecord<'_>> {
+        self.records.iter().filter(|record| record.place().is_some()).take(self.values.iter().flatten().count())
+    }
+
+    /// Takes the value of a [`Body::OutOfLine`] out of the partition temporarily. [`Partition::put_back`] must follow
+    /// before anything else is stored.
     pub(crate) fn lift(&mut self, location: u32) -> Collection {
-        self.values[location as usize].take().expect("a body names a place that is taken")
+        let Some(Stored::Resident(value)) = self.values[location as usize].take() else {
+            unreachable!("the body says that the value is resident")
+        };
+        value
     }
 
     /// Puts back a value that [`Partition::lift`] has taken out.
     pub(crate) fn put_back(&mut self, location: u32, value: Collection) {
-        let old = self.values[location as usize].replace(value);
+        let old = self.values[location as usize].replace(Stored::Resident(value));
         debug_assert!(old.is_none(), "only a lifted value is put back");
     }
 
-    /// Stores a value at a free location, and returns the location.
-    fn store(&mut self, value: Collection) -> u32 {
+    /// Stores a value at a free location, and returns the body that refers to it.
+    fn store(&mut self, value: Stored) -> Body<'static> {
         let free = self.values.iter().position(Option::is_none);
-        let location = free.unwrap_or(self.values.len());
+        let body = value.body(u32::try_from(free.unwrap_or(self.values.len())).expect("a part holds few keys"));
         match free {
             Some(free) => self.values[free] = Some(value),
             None => push(&mut self.values, Some(value)),
         }
-        u32::try_from(location).expect("a part holds few keys")
+        body
     }
 
     /// Removes a value, and frees its location.
-    fn release(&mut self, location: u32) -> Collection {
-        let value = self.lift(location);
+    fn release(&mut self, location: u32) -> Stored {
+        let value = self.values[location as usize].take().expect("a body names a place that is taken");
         while self.values.last().is_some_and(Option::is_none) {
             self.values.pop();
         }
@@ -375,17 +368,11 @@ impl Partition {
 
     /// Adds a key from another partition, and moves its out-of-line value out of that partition's `values`. `following`
     /// estimates the bytes of the records that will be added next, for reserving capacity.
-    fn adopt(
-        &mut self,
-        stored: StoredRecord<'_>,
-        fingerprint: u16,
-        values: &mut [Option<Collection>],
-        following: usize,
-    ) {
+    fn adopt(&mut self, stored: StoredRecord<'_>, fingerprint: u16, values: &mut [Option<Stored>], following: usize) {
         let mut record = *stored;
-        if let Some(location) = record.location() {
+        if let Some(location) = record.place() {
             let value = values[location as usize].take().expect("a body names a place that is taken");
-            record.body = Body::OutOfLine { value_type: value.value_type(), location: self.store(value) };
+            record.body = self.store(value);
         }
         self.records.push(&record, stored.access_mark(), following);
         push(&mut self.fingerprints, fingerprint);
@@ -443,7 +430,7 @@ mod tests {
         }
         for number in (0..100u8).step_by(2) {
             let removed = part.remove(hash_of(HASH_KEY, &[number]), &[number]).unwrap();
-            assert_eq!(matches!(removed.value, Value::Collection(_)), number % 3 == 0);
+            assert_eq!(removed.value.collection().is_some(), number % 3 == 0);
         }
         let middle = part.division(HASH_KEY, u64::MAX).unwrap();
         let upper = part.split(HASH_KEY, middle);
@@ -453,7 +440,7 @@ mod tests {
         for number in (1..100u8).step_by(2) {
             let record = part.find(hash_of(HASH_KEY, &[number]), &[number]).unwrap();
             match record.body {
-                Body::PackedHash { .. } => unreachable!("none was put"),
+                Body::PackedHash { .. } | Body::Cold { .. } => unreachable!("none was put"),
                 Body::Inline { bytes, .. } => assert_eq!(bytes, [number]),
                 Body::OutOfLine { location, .. } => assert_eq!(part.value(location).value_type().name(), "set"),
             }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! record: [ tag 1 | revision | key length | value length or location | key | expiry 8, if tagged | value, if inline ]
-//! tag:    [ type 3 bits | out of line | expiry | raw | bytes of the revision 2 bits ]
+//! tag:    [ type 3 bits | out of line | expiry | raw, or cold if out of line | bytes of the revision 2 bits ]
 //! ```
 //!
 //! A revision takes three, four, five or seven bytes, little-endian; three are enough for the first 16 million. Lengths
@@ -24,6 +24,7 @@ const TYPE_MASK: u8 = 0b111;
 const OUT_OF_LINE: u8 = 1 << 3;
 const HAS_EXPIRY: u8 = 1 << 4;
 const RAW: u8 = 1 << 5;
+const COLD: u8 = OUT_OF_LINE | RAW;
 const WIDTH_SHIFT: u32 = 6;
 
 /// The value of a key.
@@ -36,6 +37,8 @@ pub(crate) enum Body<'a> {
     PackedHash { block: &'a [u8] },
     /// Any other value. It is stored out of line, at index `location` among the values of the key's partition.
     OutOfLine { value_type: ValueType, location: u32 },
+    /// A value that was spilled. Its handle is at index `location` among the values of the key's partition.
+    Cold { value_type: ValueType, location: u32 },
 }
 
 impl<'a> Body<'a> {
@@ -44,6 +47,7 @@ impl<'a> Body<'a> {
             Body::Inline { raw, .. } => ValueType::String as u8 | if raw { RAW } else { 0 },
             Body::PackedHash { .. } => ValueType::Hash as u8,
             Body::OutOfLine { value_type, .. } => value_type as u8 | OUT_OF_LINE,
+            Body::Cold { value_type, .. } => value_type as u8 | COLD,
         }
     }
 
@@ -51,7 +55,7 @@ impl<'a> Body<'a> {
     fn number(self) -> usize {
         match self {
             Body::Inline { bytes, .. } | Body::PackedHash { block: bytes } => bytes.len(),
-            Body::OutOfLine { location, .. } => location as usize,
+            Body::OutOfLine { location, .. } | Body::Cold { location, .. } => location as usize,
         }
     }
 
@@ -59,7 +63,7 @@ impl<'a> Body<'a> {
     fn inline(self) -> &'a [u8] {
         match self {
             Body::Inline { bytes, .. } | Body::PackedHash { block: bytes } => bytes,
-            Body::OutOfLine { .. } => &[],
+            Body::OutOfLine { .. } | Body::Cold { .. } => &[],
         }
     }
 }
@@ -131,7 +135,12 @@ impl<'a> Record<'a> {
         };
         let value_type = ValueType::from_tag(tag & TYPE_MASK);
         let body = if tag & OUT_OF_LINE != 0 {
-            Body::OutOfLine { value_type, location: u32::try_from(number).expect("a place was written") }
+            let location = u32::try_from(number).expect("a place was written");
+            if tag & COLD == COLD {
+                Body::Cold { value_type, location }
+            } else {
+                Body::OutOfLine { value_type, location }
+            }
         } else if value_type == ValueType::String {
             Body::Inline { bytes: &rest[..number], raw: tag & RAW != 0 }
         } else {
@@ -140,9 +149,17 @@ impl<'a> Record<'a> {
         Self { key, revision, expires_at_ms, body }
     }
 
-    /// The index of an out-of-line value among the values of its partition; `None` for an inline value.
+    /// The index of an out-of-line value among the values of its partition; `None` for an inline or cold value.
     pub(crate) fn location(&self) -> Option<u32> {
         if let Body::OutOfLine { location, .. } = self.body { Some(location) } else { None }
+    }
+
+    /// Like [`Self::location`], also for a cold value.
+    pub(crate) fn place(&self) -> Option<u32> {
+        match self.body {
+            Body::OutOfLine { location, .. } | Body::Cold { location, .. } => Some(location),
+            Body::Inline { .. } | Body::PackedHash { .. } => None,
+        }
     }
 
     /// The type of the value.
@@ -150,7 +167,7 @@ impl<'a> Record<'a> {
         match self.body {
             Body::Inline { .. } => ValueType::String,
             Body::PackedHash { .. } => ValueType::Hash,
-            Body::OutOfLine { value_type, .. } => value_type,
+            Body::OutOfLine { value_type, .. } | Body::Cold { value_type, .. } => value_type,
         }
     }
 }
@@ -183,6 +200,7 @@ mod tests {
             Body::Inline { bytes: &long, raw: true },
             Body::PackedHash { block: b"block" },
             Body::OutOfLine { value_type: ValueType::Stream, location: 300 },
+            Body::Cold { value_type: ValueType::String, location: 3 },
         ];
         let keys: [&[u8]; 3] = [b"", b"key", &long[..200]];
         let edges = REVISION_BYTES.map(|bytes| 1 << (8 * bytes));

@@ -101,9 +101,10 @@ impl StoredRecord<'_> {
 
 /// The memory of a record in bytes, including its overhead: the pointer to an out-of-line value, the separate chunk of
 /// a long record, and the entry in the expiry index.
-fn allocated_bytes(record: &Record<'_>) -> usize {
+pub(crate) fn allocated_bytes(record: &Record<'_>) -> usize {
     let out_of_line_bytes = match record.body {
-        Body::Inline { .. } | Body::PackedHash { .. } => 0,
+        // A cold key counts for what it would take in memory.
+        Body::Inline { .. } | Body::PackedHash { .. } | Body::Cold { .. } => 0,
         Body::OutOfLine { .. } => size_of::<Option<crate::Collection>>(),
     };
     let length = record.length();

@@ -31,8 +31,7 @@ pub(crate) struct Sampled<'a> {
 impl Sampled<'_> {
     /// The bytes that removing the key frees.
     pub(crate) fn bytes(&self) -> usize {
-        let out_of_line = self.record.location().map_or(0, |location| self.part.value(location).allocated_bytes());
-        self.record.allocated_bytes() + out_of_line
+        crate::keyspace::Found { record: self.record, part: self.part }.allocated_bytes()
     }
 }
 

@@ -10,11 +10,12 @@ use crate::digest::Digest;
 use crate::keyspace::{Found, Keyspace};
 use crate::layout::database::Database;
 use crate::layout::part::{HashedRecord, Partition};
-use crate::layout::record::Body;
+use crate::layout::record::Record;
 use crate::layout::span::SlotSpan;
+use crate::layout::stored::Content;
 use crate::settings::Settings;
 use crate::values::strings::StringRef;
-use crate::{Collection, StreamValue, Value};
+use crate::{Collection, StreamValue, Value, ValueType};
 
 /// The state at the moment when [`Keyspace::freeze`] was called. It shares all data with the keyspace, copy-on-write: a
 /// later write copies only the keyspace partition that it changes.
@@ -80,24 +81,8 @@ impl Frozen {
     }
 
     fn keys_of<'a>(&self, database: usize, part: &'a Partition) -> impl Iterator<Item = FrozenKey<'a>> + use<'a> {
-        part.sorted_from(self.settings.hash_key, Slot::FIRST, 0).into_iter().map(
-            move |HashedRecord { record, .. }| {
-                let found = Found { record, part };
-                let collection = match record.body {
-                    Body::Inline { .. } => None,
-                    Body::PackedHash { block } => Some(Cow::Owned(Collection::of_block(block))),
-                    Body::OutOfLine { location, .. } => Some(Cow::Borrowed(part.value(location))),
-                };
-                FrozenKey {
-                    database,
-                    key: record.key,
-                    string: found.string().ok(),
-                    collection,
-                    expires_at_ms: record.expires_at_ms,
-                    revision: record.revision,
-                }
-            },
-        )
+        let sorted = part.sorted_from(self.settings.hash_key, Slot::FIRST, 0).into_iter();
+        sorted.map(move |HashedRecord { record, .. }| FrozenKey::of(database, Found { record, part }))
     }
 
     /// Every key, in the order of the keyspace.
@@ -109,15 +94,18 @@ impl Frozen {
     /// Finds the first key whose value is a stream that passes `test`. This is much faster than filtering
     /// [`Self::keys`].
     pub fn find_stream(&self, test: impl Fn(&StreamValue) -> bool) -> Option<FrozenKey<'_>> {
-        self.find_collection(|value| matches!(value, Collection::Stream(stream) if test(stream)))
+        self.find_collection(ValueType::Stream, |value| matches!(value, Collection::Stream(stream) if test(stream)))
     }
 
-    /// As [`Self::find_stream`], for a collection of any type.
-    pub fn find_collection(&self, test: impl Fn(&Collection) -> bool) -> Option<FrozenKey<'_>> {
-        let passes = &test;
+    /// As [`Self::find_stream`], for a type whose values are stored out of line.
+    pub fn find_collection(&self, value_type: ValueType, test: impl Fn(&Collection) -> bool) -> Option<FrozenKey<'_>> {
+        let passes =
+            |found: Found<'_>| matches!(found.content_of(value_type), Ok(Content::OutOfLine(value)) if test(value));
         let mut parts = self.spans.iter().flat_map(|held| held.span.parts_from(0).map(|part| (held.database, part)));
-        let (database, part) = parts.find(|(_, part)| part.values().any(passes))?;
-        self.keys_of(database, part).find(|key| key.collection.as_deref().is_some_and(passes))
+        let (database, part) = parts.find(|(_, part)| part.places().any(|record| passes(Found { record, part })))?;
+        let sorted = part.sorted_from(self.settings.hash_key, Slot::FIRST, 0);
+        let found = sorted.into_iter().map(|key| Found { record: key.record, part }).find(|found| passes(*found))?;
+        Some(FrozenKey::of(database, found))
     }
 
     /// Computes a digest of everything that a snapshot stores. Replicas that applied the same entries have the same
@@ -134,7 +122,17 @@ impl Frozen {
     }
 }
 
-impl FrozenKey<'_> {
+impl<'a> FrozenKey<'a> {
+    pub(crate) fn of(database: usize, found: Found<'a>) -> Self {
+        let collection = match found.content() {
+            Content::Inline { .. } => None,
+            Content::PackedHash { block } => Some(Cow::Owned(Collection::of_block(block))),
+            Content::OutOfLine(collection) => Some(Cow::Borrowed(collection)),
+        };
+        let Record { key, expires_at_ms, revision, .. } = *found.record;
+        Self { database, key, string: found.string().ok(), collection, expires_at_ms, revision }
+    }
+
     /// Returns the key's value in the form that [`Keyspace::restore_key`] takes. An out-of-line value is shared, not
     /// copied.
     pub fn to_value(&self) -> Value {

@@ -1,8 +1,7 @@
 //! Private copies of keys, on which a transaction runs its commands before it is decided.
 
 use crate::keyspace::Keyspace;
-use crate::layout::part::{NewBody, Stamp};
-use crate::layout::record::Body;
+use crate::layout::part::Stamp;
 
 impl Keyspace {
     /// Creates a keyspace without keys, on which commands behave as they do on this one. [`Self::copy_key_from`] fills
@@ -26,11 +25,7 @@ impl Keyspace {
     pub fn copy_key_from(&mut self, original: &Self, database: usize, key: &[u8]) {
         let location = original.location(database, key);
         let Some(found) = original.find(location, key) else { return };
-        let body = match found.record.body {
-            Body::Inline { bytes, raw } => NewBody::Inline(bytes, raw),
-            Body::PackedHash { block } => NewBody::PackedHash(block),
-            Body::OutOfLine { location, .. } => NewBody::OutOfLine(found.part.value(location).clone()),
-        };
+        let body = found.content().into();
         let (revision, expires_at_ms) = (found.record.revision, found.record.expires_at_ms);
         let stamp = Stamp { revision, expires_at_ms, access_mark: found.record.access_mark(), keeps_mark: false };
         self.store_at(location, key, body, &stamp);

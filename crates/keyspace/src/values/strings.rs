@@ -13,11 +13,10 @@ use crate::changes::events::EventClass;
 use crate::context::Context;
 use crate::error::DataError;
 use crate::keyspace::{Found, KeyLocation, Keyspace};
-use crate::layout::part::NewBody;
-use crate::layout::record::Body;
+use crate::layout::stored::{Content, NewBody};
 use crate::text::integer::{format_integer, parse_integer};
 use crate::values::big_string::BigString;
-use crate::values::collection::{Collection, CollectionValue};
+use crate::values::collection::{Collection, CollectionValue, ValueType};
 use crate::values::hash::HashValue;
 
 /// The longest string that is stored inline, in the record of its key, in bytes.
@@ -125,10 +124,10 @@ pub enum ExpiryChange {
 impl<'a> Found<'a> {
     /// The string at the key.
     pub(crate) fn string(self) -> Result<StringRef<'a>, DataError> {
-        match self.record.body {
-            Body::Inline { bytes, raw } => Ok(StringRef::Inline(bytes, raw)),
-            Body::PackedHash { .. } => Err(DataError::WrongType),
-            Body::OutOfLine { .. } => self.value::<BigString>().map(StringRef::Big),
+        match self.content_of(ValueType::String)? {
+            Content::Inline { bytes, raw } => Ok(StringRef::Inline(bytes, raw)),
+            Content::OutOfLine(Collection::String(big)) => Ok(StringRef::Big(big)),
+            Content::PackedHash { .. } | Content::OutOfLine(_) => Err(DataError::WrongType),
         }
     }
 }
@@ -142,10 +141,10 @@ impl Keyspace {
     /// What OBJECT ENCODING replies for a key.
     pub fn encoding(&self, context: &Context, key: &[u8]) -> Option<&'static str> {
         let found = self.peek(context, key)?;
-        Some(match found.record.body {
-            Body::Inline { bytes, raw } => StringRef::Inline(bytes, raw).encoding(),
-            Body::PackedHash { .. } => HashValue::empty().encoding(),
-            Body::OutOfLine { location, .. } => found.part.value(location).encoding(),
+        Some(match found.content() {
+            Content::Inline { bytes, raw } => StringRef::Inline(bytes, raw).encoding(),
+            Content::PackedHash { .. } => HashValue::empty().encoding(),
+            Content::OutOfLine(collection) => collection.encoding(),
         })
     }
 

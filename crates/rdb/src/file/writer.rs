@@ -172,7 +172,7 @@ impl FileWriter {
     pub fn first_array(&self) -> Option<&[u8]> {
         let is_array =
             |value: &Collection| matches!(value, Collection::Module(value) if value.downcast::<array::Array>().is_ok());
-        self.contents.frozen.find_collection(is_array).map(|found| found.key)
+        self.contents.frozen.find_collection(keyspace::ValueType::Module, is_array).map(|found| found.key)
     }
 
     /// The first key whose stream has state that is lost without [`Self::keeping_producers`].

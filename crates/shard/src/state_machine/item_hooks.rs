@@ -1,10 +1,13 @@
-//! Numbers the items that apply runs, for the crash marker and for an operator's skips.
+//! Numbers the items that apply runs, for the crash marker and for an operator's skips. A test may also have all
+//! values spilled between two items.
 //!
 //! A skipped item runs as usual, but each of its commands fails. So it uses the same seeds, and keeps its place in its
 //! request and in the caches of scripts and callers. Later items depend on all of these.
 
 use std::collections::BTreeSet;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
+
+use keyspace::{Keyspace, SpillStore};
 
 use crate::crash_marker::CrashMarker;
 use crate::entry::item_id::ItemId;
@@ -12,11 +15,12 @@ use crate::entry::item_id::ItemId;
 /// The reply that a proxy gets if it asks for a skipped command again.
 pub(super) const SKIPPED: &str = "ERR an operator has skipped this command";
 
-/// Both fields are set before the first entry is applied, or never.
+/// All fields are set before the first entry is applied, or never.
 #[derive(Default)]
 pub(super) struct ItemHooks {
     pub(super) marker: OnceLock<Box<dyn CrashMarker>>,
     pub(super) skipped: OnceLock<BTreeSet<ItemId>>,
+    pub(super) spills_all_to: OnceLock<Arc<dyn SpillStore>>,
 }
 
 /// The item that apply is running.
@@ -37,6 +41,13 @@ impl<'a> ItemCursor<'a> {
 
     pub(super) fn begin_next_item(&mut self) {
         self.begin(ItemId { number: self.id.number + 1, ..self.id });
+    }
+
+    #[inline]
+    pub(super) fn maybe_spill_all(&self, keyspace: &mut Keyspace) {
+        if let Some(store) = self.hooks.spills_all_to.get() {
+            keyspace.spill_all(&**store);
+        }
     }
 
     fn begin(&mut self, id: ItemId) {

@@ -133,6 +133,7 @@ pub(super) fn run_item<'a>(
     reply: &mut Reply,
 ) -> Result<Option<DeferredItem<'a>>, EntryError> {
     turn.item.begin_next_item();
+    turn.item.maybe_spill_all(&mut turn.data.keyspace);
     if position.header.kind == EntryKind::Evaluated && reader.is_at_evaluated() {
         return effects::apply_item(turn, reader, reply);
     }

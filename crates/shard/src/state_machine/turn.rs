@@ -148,6 +148,7 @@ impl<'a> Turn<'a> {
             self.serve_blocked_reads();
         }
         self.end_feed_entry(header.version);
+        self.item.maybe_spill_all(&mut self.data.keyspace);
     }
 
     fn remove_expired(&mut self, header: &Header, count_max: usize) {

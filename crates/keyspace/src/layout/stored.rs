@@ -1,0 +1,136 @@
+//! A value on its way into a partition, beside its record, and on its way out.
+
+use triomphe::Arc;
+
+use crate::cold::ColdValue;
+use crate::layout::record::Body;
+use crate::values::collection::{Collection, Value};
+
+/// The value of a key, borrowed from wherever it is.
+#[derive(Clone, Copy)]
+pub(crate) enum Content<'a> {
+    /// As [`Body::Inline`].
+    Inline { bytes: &'a [u8], raw: bool },
+    /// As [`Body::PackedHash`].
+    PackedHash { block: &'a [u8] },
+    /// Any other value.
+    OutOfLine(&'a Collection),
+}
+
+impl<'a> Content<'a> {
+    /// The form in which a partition stores this value.
+    pub(crate) fn of(value: &'a Value) -> Self {
+        match value {
+            Value::String(bytes, raw) => Self::Inline { bytes, raw: *raw },
+            Value::Collection(Collection::Hash(small)) if let Some(block) = small.small_block() => {
+                Self::PackedHash { block }
+            }
+            Value::Collection(collection) => Self::OutOfLine(collection),
+        }
+    }
+}
+
+/// The new value of a key.
+pub(crate) enum NewBody<'a> {
+    /// A string of at most [`crate::INLINE_BYTES_MAX`] bytes, and whether OBJECT ENCODING reports it as `raw`.
+    Inline(&'a [u8], bool),
+    /// The bytes of a packed (`listpack`) hash that fits into the key's record.
+    PackedHash(&'a [u8]),
+    /// Any other resident value, which is stored out of line.
+    OutOfLine(Collection),
+    /// A value that was spilled.
+    Cold(Arc<ColdValue>),
+}
+
+impl NewBody<'_> {
+    /// The bytes that the value counts for besides its record.
+    pub(crate) fn out_of_line_bytes(&self) -> usize {
+        match self {
+            Self::Inline(..) | Self::PackedHash(_) => 0,
+            Self::OutOfLine(collection) => collection.allocated_bytes(),
+            Self::Cold(cold) => cold.bytes,
+        }
+    }
+
+    /// The earliest expiry time among the value's elements.
+    pub(crate) fn next_expiry_ms(&self) -> Option<u64> {
+        if let Self::OutOfLine(collection) = self { collection.next_expiry_ms() } else { None }
+    }
+}
+
+impl<'a> From<Content<'a>> for NewBody<'a> {
+    fn from(content: Content<'a>) -> Self {
+        match content {
+            Content::Inline { bytes, raw } => Self::Inline(bytes, raw),
+            Content::PackedHash { block } => Self::PackedHash(block),
+            Content::OutOfLine(collection) => Self::OutOfLine(collection.clone()),
+        }
+    }
+}
+
+/// What a partition keeps beside a record.
+#[derive(Clone)]
+pub(crate) enum Stored {
+    Resident(Collection),
+    Cold(Arc<ColdValue>),
+}
+
+const _: () = assert!(size_of::<Option<Stored>>() == size_of::<Collection>());
+
+impl Stored {
+    pub(crate) fn resident(&self) -> Option<&Collection> {
+        if let Self::Resident(collection) = self { Some(collection) } else { None }
+    }
+
+    /// The bytes that the value counts for.
+    pub(crate) fn allocated_bytes(&self) -> usize {
+        match self {
+            Self::Resident(collection) => collection.allocated_bytes(),
+            Self::Cold(cold) => cold.bytes,
+        }
+    }
+
+    /// The body of a record that refers to this value.
+    pub(super) fn body(&self, location: u32) -> Body<'static> {
+        match self {
+            Self::Resident(collection) => Body::OutOfLine { value_type: collection.value_type(), location },
+            Self::Cold(cold) => Body::Cold { value_type: cold.value_type, location },
+        }
+    }
+}
+
+/// The value of a removed key. A cold one is loaded only for a caller that wants it.
+pub(crate) enum Taken {
+    Resident(Value),
+    Cold(Arc<ColdValue>),
+}
+
+impl Taken {
+    /// The value, if it is a resident collection.
+    pub(crate) fn collection(&self) -> Option<&Collection> {
+        if let Self::Resident(Value::Collection(collection)) = self { Some(collection) } else { None }
+    }
+
+    pub(crate) fn to_body(&self) -> NewBody<'_> {
+        match self {
+            Self::Resident(value) => Content::of(value).into(),
+            Self::Cold(cold) => NewBody::Cold(cold.clone()),
+        }
+    }
+
+    pub(crate) fn into_value(self) -> Value {
+        match self {
+            Self::Resident(value) => value,
+            Self::Cold(cold) => cold.to_value(),
+        }
+    }
+}
+
+impl From<Stored> for Taken {
+    fn from(stored: Stored) -> Self {
+        match stored {
+            Stored::Resident(collection) => Self::Resident(Value::Collection(collection)),
+            Stored::Cold(cold) => Self::Cold(cold),
+        }
+    }
+}
