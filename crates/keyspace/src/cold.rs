@@ -9,52 +9,21 @@
 //!
 //! Values of modules and hashes with field TTLs stay resident, because the keyspace indexes their content.
 
-use std::sync::OnceLock;
-
 use triomphe::Arc;
 
 use crate::keyspace::{Found, KeyLocation, Keyspace};
 use crate::layout::part::Stamp;
 use crate::layout::record::{Body, Record};
 use crate::layout::records::allocated_bytes;
-use crate::layout::stored::{Content, NewBody, Stored};
+use crate::layout::stored::{ColdValue, Content, NewBody, SpilledValue, Stored};
 use crate::settings::Settings;
 use crate::snapshot::frozen::FrozenKey;
-use crate::values::collection::{Collection, Value, ValueType};
+use crate::values::collection::Collection;
 
 /// Keeps values outside of the keyspace.
 pub trait SpillStore: Send + Sync {
     /// Stores the value of a key. `None` if there is no room; the value then stays resident.
     fn spill(&self, key: &FrozenKey<'_>, settings: &Settings) -> Option<Box<dyn SpilledValue>>;
-}
-
-/// A value in a [`SpillStore`]. Dropping it frees its room.
-pub trait SpilledValue: Send + Sync {
-    /// Returns the value, with its encoding and its order of iteration. It must not return if it cannot: an error reply
-    /// on one replica would make the replicas differ.
-    fn load(&self) -> Value;
-}
-
-/// What a partition keeps in place of a value.
-pub(crate) struct ColdValue {
-    pub(crate) value_type: ValueType,
-    /// What the key would take in addition if it were resident. `maxmemory` counts that.
-    pub(crate) bytes: usize,
-    spilled: Box<dyn SpilledValue>,
-    loaded: OnceLock<Value>,
-}
-
-impl ColdValue {
-    #[cold]
-    pub(crate) fn content(&self) -> Content<'_> {
-        Content::of(self.loaded.get_or_init(|| self.spilled.load()))
-    }
-
-    /// The value, which does not stay here if it had to be loaded.
-    #[cold]
-    pub(crate) fn to_value(&self) -> Value {
-        self.loaded.get().cloned().unwrap_or_else(|| self.spilled.load())
-    }
 }
 
 impl Found<'_> {
@@ -66,7 +35,7 @@ impl Found<'_> {
                 let value = self.part.value(location);
                 !matches!(value, Collection::Module(_)) && value.next_expiry_ms().is_none()
             }
-            Body::Cold { location, .. } => self.part.cold_value(location).loaded.get().is_some(),
+            Body::Cold { location, .. } => self.part.cold_value(location).is_loaded(),
         }
     }
 
@@ -106,7 +75,7 @@ impl Keyspace {
         let value_type = found.record.value_type();
         let record = Record { body: Body::Cold { value_type, location: 0 }, ..*found.record };
         let bytes = found.allocated_bytes().saturating_sub(allocated_bytes(&record));
-        let cold = Arc::new(ColdValue { value_type, bytes, spilled, loaded: OnceLock::new() });
+        let cold = Arc::new(ColdValue::new(value_type, bytes, spilled));
         let stamp = found.stamp();
         self.store_at(location, key, NewBody::Cold(cold), &stamp);
         Some(())

@@ -32,7 +32,7 @@ use crate::propagation::missed_changes;
 use crate::quarantine::decision::{self, QuarantineDecision};
 use crate::quarantine::outdated_sole_voter;
 use crate::single_shard::initial_members::InitialMembers;
-use crate::single_shard::sought::StoredGroup;
+use crate::single_shard::state::StoredGroup;
 use crate::single_shard::{join, second_master, superseded, voter_set};
 use crate::sole_voter;
 use crate::upgrade::negotiation;
@@ -64,13 +64,7 @@ pub(crate) async fn open_group(
     let is_held = known.is_some();
     let mut others = Vec::new();
     if let Some(identity) = known.as_ref().filter(|_| listed.is_some() || node.is_peered()) {
-        // Opening the group reports a log that cannot be read.
-        let members = StoredMembers::read(&log_store, identity.group).await.unwrap_or_default();
-        others.extend(members.members().filter(|member| member.node != node.id()).cloned());
-        if let Some(me) = members.members().find(|member| member.node == node.id()) {
-            let stored = || StoredGroup { id: identity.group, me: me.clone(), others: others.clone() };
-            node.expect_single_shard().stored_group.get_or_init(stored);
-        }
+        others = read_other_members(node, &log_store, identity.group).await;
         missed_changes::fetch(node, identity.group, &possible_addresses(&others, listed.as_ref())).await;
     }
     node.process.lifecycle.set_fetched_changes();
@@ -125,6 +119,17 @@ pub(crate) async fn open_group(
     }
     spawn_tasks(node, &group, transport, listed, end_ms);
     Ok(group)
+}
+
+/// Reads the other members from the log, and keeps them for the search for a second master.
+async fn read_other_members(node: &ControlPlane, log_store: &DynLogStore, id: GroupId) -> Vec<Member> {
+    // Opening the group reports a log that cannot be read.
+    let members = StoredMembers::read(log_store, id).await.unwrap_or_default();
+    let (mut own, others): (Vec<_>, Vec<_>) = members.members().cloned().partition(|member| member.node == node.id());
+    if let Some(me) = own.pop() {
+        node.expect_single_shard().stored_group.get_or_init(|| StoredGroup { id, me, others: others.clone() });
+    }
+    others
 }
 
 /// Where the other members may be. A member may have moved to another of the listed addresses.

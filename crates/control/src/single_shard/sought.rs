@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use raft::{GroupId, Member, NodeId};
+use raft::{Member, NodeId};
 
 use crate::control_plane::ControlPlane;
 use crate::single_shard::initial_members::InitialMembers;
@@ -19,13 +19,6 @@ pub struct SoughtServer {
     pub(super) peer_address: String,
     /// `None` if it is no member any more.
     pub(super) member: Option<NodeId>,
-}
-
-/// What a server knows from its log before it has opened its group. It may wait for the other members for good.
-pub(super) struct StoredGroup {
-    pub(super) id: GroupId,
-    pub(super) me: Member,
-    pub(super) others: Vec<Member>,
 }
 
 /// The servers that may have stopped, and those that a recovery has removed.

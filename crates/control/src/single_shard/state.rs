@@ -35,7 +35,7 @@ pub(crate) struct SingleShard {
     pub(super) voter_set: Mutex<VoterSet>,
     pub(crate) conflicts: Conflicts,
     /// Set at a start that finds a replica with other members.
-    pub(super) stored_group: OnceLock<super::sought::StoredGroup>,
+    pub(super) stored_group: OnceLock<StoredGroup>,
     /// When this process has bootstrapped a group of its own, by the monotonic clock.
     pub(super) bootstrapped_ns: OnceLock<u64>,
     /// When this process has first led its group, by the monotonic clock.
@@ -55,6 +55,13 @@ pub(crate) struct SingleShard {
     leader_version: watch::Sender<u64>,
     newcomers: mpsc::Sender<Member>,
     newcomers_receiver: Mutex<Option<mpsc::Receiver<Member>>>,
+}
+
+/// What a server knows from its log before it has opened its group. It may wait for the other members for good.
+pub(super) struct StoredGroup {
+    pub(super) id: GroupId,
+    pub(super) me: Member,
+    pub(super) others: Vec<Member>,
 }
 
 impl SingleShard {

@@ -13,12 +13,11 @@
 use siphasher::sip::SipHasher13;
 use slot::Slot;
 
-use crate::cold::ColdValue;
 use crate::layout::fetch::LINE_BYTES;
 use crate::layout::record::{Body, Record};
 use crate::layout::records::{Records, StoredRecord, maybe_shrink, push};
 use crate::layout::span::position;
-use crate::layout::stored::{NewBody, Stored, Taken};
+use crate::layout::stored::{ColdValue, NewBody, Stored, Taken};
 use crate::values::collection::{Collection, Value};
 
 /// How many fingerprints are compared at once.

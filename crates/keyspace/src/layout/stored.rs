@@ -1,10 +1,11 @@
 //! A value on its way into a partition, beside its record, and on its way out.
 
+use std::sync::OnceLock;
+
 use triomphe::Arc;
 
-use crate::cold::ColdValue;
 use crate::layout::record::Body;
-use crate::values::collection::{Collection, Value};
+use crate::values::collection::{Collection, Value, ValueType};
 
 /// The value of a key, borrowed from wherever it is.
 #[derive(Clone, Copy)]
@@ -27,6 +28,44 @@ impl<'a> Content<'a> {
             }
             Value::Collection(collection) => Self::OutOfLine(collection),
         }
+    }
+}
+
+/// A value in a [`crate::SpillStore`]. Dropping it frees its room.
+pub trait SpilledValue: Send + Sync {
+    /// Returns the value, with its encoding and its order of iteration. It must not return if it cannot: an error reply
+    /// on one replica would make the replicas differ.
+    fn load(&self) -> Value;
+}
+
+/// What a partition keeps in place of a value.
+pub(crate) struct ColdValue {
+    pub(crate) value_type: ValueType,
+    /// What the key would take in addition if it were resident. `maxmemory` counts that.
+    pub(crate) bytes: usize,
+    spilled: Box<dyn SpilledValue>,
+    loaded: OnceLock<Value>,
+}
+
+impl ColdValue {
+    pub(crate) fn new(value_type: ValueType, bytes: usize, spilled: Box<dyn SpilledValue>) -> Self {
+        Self { value_type, bytes, spilled, loaded: OnceLock::new() }
+    }
+
+    /// Whether a read has brought the value back into memory.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.loaded.get().is_some()
+    }
+
+    #[cold]
+    pub(crate) fn content(&self) -> Content<'_> {
+        Content::of(self.loaded.get_or_init(|| self.spilled.load()))
+    }
+
+    /// The value, which does not stay here if it had to be loaded.
+    #[cold]
+    pub(crate) fn to_value(&self) -> Value {
+        self.loaded.get().cloned().unwrap_or_else(|| self.spilled.load())
     }
 }
 

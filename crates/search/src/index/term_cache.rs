@@ -9,7 +9,7 @@
 
 use hnsw::Table;
 
-use super::text::TermId;
+pub(crate) type TermId = u32;
 
 const WAYS: usize = 4;
 const ID_BITS: u32 = 24;

@@ -12,6 +12,7 @@ use keyspace::{OrderedMap, murmur64};
 use super::postings::Postings;
 use super::slab::Slab;
 use super::term_cache::TermCache;
+pub(crate) use super::term_cache::TermId;
 use super::{DocumentId, POSTING_BYTES, TEXT_OVERHEAD_BYTES};
 use crate::analysis::{Language, phonetic_code, tokens};
 use crate::definition::{Definition, FieldKind, FieldMask};
@@ -31,8 +32,6 @@ const POSITION_MAX: u32 = u32::MAX >> FIELD_BITS;
 const STEM_WEIGHT: f64 = 0.2;
 /// How many words are looked up together.
 const PRELOADED_WORDS: usize = 32;
-
-pub(crate) type TermId = u32;
 
 #[derive(Clone)]
 pub(crate) struct Term {

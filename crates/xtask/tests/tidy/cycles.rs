@@ -38,7 +38,7 @@ const KNOWN: &[(&str, &str)] = &[
     (
         "keyspace",
         "changes/edit changes/effects indexing keyspace layout/database layout/fetch layout/part layout/record \
-         layout/records layout/span snapshot/frozen structures/big values/big_string values/collection \
+         layout/records layout/span layout/stored snapshot/frozen structures/big values/big_string values/collection \
          values/set values/sorted_set values/strings",
     ),
     ("raft", "bindings/entry bindings/responder bindings/types log_store member protocol/codec state_machine"),
