@@ -21,6 +21,21 @@ fn the_master_returns_to_its_zone_after_a_failure() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn the_master_stays_while_the_replica_in_its_zone_is_held_up() {
+    let trio = Trio::start(&["--leader-zone", "home", "--enable-debug-command", "yes"]);
+    wait_for("three voters", || trio.all_vote().then_some(()));
+    let leader = trio.leader();
+    let preferred = trio.others(leader)[0];
+    let mut held_up = trio.nodes[preferred].client();
+    assert_eq!(held_up.run("CONFIG SET availability-zone home"), Value::ok());
+    held_up.send(b"DEBUG SLEEP 17\r\n").expect("the connection is open");
+    let mut master = trio.nodes[leader].client();
+    assert_eq!(master.run("BLPOP never 14"), Value::Null);
+    assert_eq!(master.run("SET key 1"), Value::ok());
+}
+
+#[test]
 fn only_a_visible_replica_becomes_the_master_of_a_shard() {
     let nodes = Nodes::create_with(6, 1, &["leader-zone home"]);
     nodes.await_whole();

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft::{Group, GroupId, Member, ReplicaId};
+use raft::{Clock as _, Group, GroupId, Member, ReplicaId};
 use shard::Replica;
 use tokio::time::Instant;
 
@@ -20,6 +20,8 @@ use crate::peer::request::ask_each;
 
 /// How long a voter must have been ready before the first transfer.
 const READY_FOR: Duration = Duration::from_secs(10);
+/// A replica whose apply is held up for longer, as by a slow read, could not serve as the leader.
+const BUSY_NS_MAX: u64 = 500_000_000;
 /// That time doubles at most this often, to about ten minutes.
 const DOUBLINGS_MAX: u32 = 6;
 /// After this time without a transfer, [`READY_FOR`] applies again.
@@ -55,6 +57,10 @@ impl LeaderZone {
             let best = || choose_successor(node, replica, |member| ready.contains(&member.replica));
             let candidate =
                 backoff.candidate.map(|(voter, _)| voter).filter(|voter| ready.contains(voter)).or_else(best);
+            if candidate.is_some() {
+                // Only a replica that has something to apply can tell whether it is held up.
+                replica.shard.batches.propose_tick();
+            }
             if let Some(to) = backoff.take_due(candidate, Instant::now()) {
                 tracing::info!(%group, "transferring leadership to a voter in leader-zone");
                 replica.transfer_leadership(|member| member.replica == to).await;
@@ -90,7 +96,9 @@ pub(super) fn preferred_groups(node: &ControlPlane) -> Vec<GroupId> {
     if !is_inside(node) || node.check_clock() {
         return Vec::new();
     }
-    let ready = node.replicas().into_iter().filter(|replica| replica.is_fit_to_lead());
+    let now_ns = node.clock.monotonic_ns();
+    let is_ready = |replica: &Replica| replica.is_fit_to_lead() && replica.shard.busy_ns(now_ns) < BUSY_NS_MAX;
+    let ready = node.replicas().into_iter().filter(|replica| is_ready(replica));
     ready.filter_map(|replica| replica.group().map(Group::id)).collect()
 }
 

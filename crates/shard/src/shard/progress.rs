@@ -87,6 +87,11 @@ impl Shard {
         }
     }
 
+    /// For how long apply has run, or waited to run, the same entry; 0 if it has nothing to do.
+    pub fn busy_ns(&self, now_ns: u64) -> u64 {
+        self.applied.progress.0.lock().map_or(0, |work| now_ns.saturating_sub(work.since_ns))
+    }
+
     /// Why this replica makes no progress; `None` if it does, or has nothing to do.
     pub fn stall(&self, now_ns: u64) -> Option<Stall> {
         let work = (*self.applied.progress.0.lock())?;
