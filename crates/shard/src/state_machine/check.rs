@@ -55,12 +55,12 @@ pub(super) fn freeze(data: &Data, settings: &ShardSettings, index: u64) -> Froze
 }
 
 pub(super) fn apply_check_entry(
-    turn: &Turn<'_>,
+    turn: &mut Turn<'_>,
     reader: &mut Reader<'_>,
     settings: &ShardSettings,
     digester: &Digester,
 ) -> Applied {
-    let Turn { shard, data, index, .. } = turn;
+    let Turn { shard, data, index, reporting, .. } = turn;
     let words = reader.array()?;
     if words.name() == BEGIN.as_bytes() {
         digester.begin(&shard.checks, freeze(data, settings, *index));
@@ -68,6 +68,10 @@ pub(super) fn apply_check_entry(
         let record =
             CheckRecord::parse(words).ok_or(EntryError::Malformed("a check that this version does not know"))?;
         shard.checks.end(record);
+        if shard.checks.is_suspect() {
+            // Clients may have cached the values that differ.
+            reporting.all_changed();
+        }
     }
     Ok(())
 }
