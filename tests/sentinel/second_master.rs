@@ -7,6 +7,7 @@ use crate::harness::server::{CAIRN, FILE, free_port};
 use crate::harness::trio::Trio;
 use crate::harness::{Client, Directory, Server, TIMEOUT, Value, wait_for, wire};
 use crate::operations::admin_cli::Admin;
+use crate::operations::metrics::page;
 
 /// Gives a server another secret in this directive from its next start on.
 fn spoil(server: &Server, directive: &str) {
@@ -322,4 +323,21 @@ fn a_recovered_server_stops_the_former_members_that_return_empty() {
         await_reply(returned.port, &format!("REPLICAOF 127.0.0.1 {}", survivor.port), "OK");
         await_value(returned.port, "3");
     }
+}
+
+#[test]
+fn an_empty_server_is_offered_to_no_reader_before_its_first_copy() {
+    let _room = Room::take(2);
+    let [master_port, sentinel_port, http_port] = [(); 3].map(|()| free_port());
+    let lines = format!("replicaof 127.0.0.1 {master_port}\nsentinel-port {sentinel_port}\nhttp-port {http_port}\n");
+    let replica = start(&lines, &[]);
+    wait_for("the reason", || page(http_port, "/readyz").1.contains("has no data yet").then_some(()));
+    let Some(Value::Array(listed)) = ask(sentinel_port, "SENTINEL REPLICAS mymaster") else { panic!("no list") };
+    let is_down =
+        |fields: &Value| matches!(fields, Value::Array(all) if all.iter().any(|one| one.text().contains("s_down")));
+    assert!(listed.iter().all(is_down), "{listed:?}");
+
+    let _master = Server::launch(CAIRN, master_port, Directory::new(), Vec::new());
+    await_value(replica.port, &await_increment(master_port).to_string());
+    wait_for("readiness", || page(http_port, "/readyz").0.contains("200").then_some(()));
 }

@@ -383,15 +383,15 @@ impl ObservedMaster {
         self.servers.retain(|at, server| !server.is_hidden || listed.contains(at) || !is_removed(server));
     }
 
-    /// Whether a server is an unrelated master or its replica, so that clients would not find their data there.
+    /// Whether clients would not find their data on a server: it is empty, or an unrelated master or its replica.
     fn is_foreign(&self, server: &Server) -> bool {
         let has_data = |known: &Server| known.fields.data_id == self.data_id;
         let fields = &server.fields;
         self.servers.get(&self.master).is_some_and(|master| master.fields.is_cairn && has_data(master))
             && fields.is_cairn
-            && (fields.follows || fields.is_master)
+            && !fields.is_loading
             && !has_data(server)
-            && !self.servers.get(&fields.master).is_some_and(has_data)
+            && !(fields.follows && self.servers.get(&fields.master).is_some_and(has_data))
     }
 
     fn votes(&self, now_ms: u64) -> Option<Votes> {

@@ -159,6 +159,12 @@ fn of_source(node: &Service) -> Option<Problem> {
     let source = node.replication.following.source()?;
     let address = &source.address;
     let found = match source.failure() {
+        Some(why) if node.awaits_first_copy() => {
+            let advice = format!(
+                "{why}; check the master, masteruser and masterauth. If another server is the master now, send NODE REPLICAOF with that address"
+            );
+            problem("member", format!("cannot replicate from {address}, and has no data yet"), &advice)
+        }
         Some(why) => {
             let advice = format!(
                 "{why}; check the master, masteruser and masterauth, and repeat REPLICAOF after a halt. Or send REPLICAOF NO ONE"

@@ -323,3 +323,12 @@ fn a_voter_that_was_down_during_a_reset_can_still_become_the_master() {
         assert_eq!(master(&observations), if is_removed { 1 } else { 2 });
     }
 }
+
+#[test]
+fn a_replica_that_has_returned_empty_is_down_until_it_has_the_data() {
+    let mut observations = observations();
+    observations.receive(NAME, &at(1), true, Some(&info(true, "data", 3, 2)), 1100);
+    let waiting = info(false, "empty", 1, 1).replace("status:up", "status:down");
+    observations.receive(NAME, &at(2), false, Some(&waiting), 1200);
+    assert!(observations.watched(1300).masters[0].replicas[0].at.is_down);
+}
