@@ -147,18 +147,22 @@ fn a_json_write_in_an_entry_of_an_earlier_release_keeps_its_result() {
 
 #[test]
 fn copies_of_one_vector_hide_no_other_element_from_vsim() {
-    let (mut client, mut random) = (Client::new(Settings::new([7, 11])), keyspace::Random::new(1));
+    let mut random = keyspace::Random::new(1);
     let mut vector = || [(); 24].map(|()| (random.below(2001) as i32 - 1000).to_string()).join(" ");
-    let (copy, originals) = (vector(), (0..200).map(|_| vector()).collect::<Vec<_>>());
-    for (name, vector) in originals.iter().chain(std::iter::repeat_n(&copy, 800)).enumerate() {
-        assert_eq!(client.call(&words(&format!("VADD set VALUES 24 {vector} {name} M 4 EF 20"))), Value::Integer(1));
+    let originals: Vec<String> = (0..200).map(|_| vector()).collect();
+    for copy in [vector(), ["0"; 24].join(" ")] {
+        let mut client = Client::new(Settings::new([7, 11]));
+        for (name, vector) in originals.iter().chain(std::iter::repeat_n(&copy, 800)).enumerate() {
+            let added = client.call(&words(&format!("VADD set VALUES 24 {vector} {name} M 4 EF 20")));
+            assert_eq!(added, Value::Integer(1));
+        }
+        let finds = |name: &usize| {
+            let reply = client.call(&words(&format!("VSIM set ELE {name} COUNT 1 EF 60")));
+            reply.as_array().unwrap()[0].as_bytes() == Some(name.to_string().as_bytes())
+        };
+        let found_count = (0..originals.len()).filter(finds).count();
+        assert!(found_count >= 195, "{found_count} beside copies of {copy}");
     }
-    let finds = |name: &usize| {
-        let reply = client.call(&words(&format!("VSIM set ELE {name} COUNT 1 EF 60")));
-        reply.as_array().unwrap()[0].as_bytes() == Some(name.to_string().as_bytes())
-    };
-    let found_count = (0..originals.len()).filter(finds).count();
-    assert!(found_count >= 195, "{found_count}");
 }
 
 /// Every data command has a golden script that is named after it.

@@ -10,6 +10,8 @@ use crate::vector::{Space, Vector};
 
 /// The counters of an `Arc`, and on average the allocator's rounding.
 const STRING_OVERHEAD_BYTES: usize = 24;
+/// With one zero vector among so many elements, a search through the graph misses about one element in a hundred.
+const ELEMENTS_PER_ZERO_MIN: usize = 32;
 
 #[derive(Clone)]
 pub(crate) struct VectorSet {
@@ -20,6 +22,8 @@ pub(crate) struct VectorSet {
     pub(crate) slots: OrderedMap<Arc<[u8]>, Slot>,
     /// How many elements have attributes.
     pub(crate) attributed_count: usize,
+    /// How many vectors are all zeros.
+    zero_count: usize,
     string_bytes: usize,
 }
 
@@ -34,7 +38,7 @@ impl VectorSet {
     /// A set without elements. The caller must [`Self::push`] one for each node that the graph has already.
     pub(crate) fn new(graph: Graph<Space>, projection: Option<Projection>) -> Self {
         let (elements, slots) = (Table::new(), OrderedMap::default());
-        Self { graph, projection, elements, slots, attributed_count: 0, string_bytes: 0 }
+        Self { graph, projection, elements, slots, attributed_count: 0, zero_count: 0, string_bytes: 0 }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -43,6 +47,16 @@ impl VectorSet {
 
     pub(crate) fn slot(&self, name: &[u8]) -> Option<Slot> {
         self.slots.get(name).copied()
+    }
+
+    /// Whether a search should compare all elements. A zero vector is equally far from all others, so all zero vectors
+    /// link to the same few elements, which lose their other links.
+    pub(crate) fn has_many_zeros(&self) -> bool {
+        self.zero_count * ELEMENTS_PER_ZERO_MIN > self.len()
+    }
+
+    fn is_zero(&self, slot: Slot) -> bool {
+        self.graph.space.components(&self.graph.nodes[slot].vector).all(|component| component == 0.0)
     }
 
     pub(crate) fn allocated_bytes(&self) -> usize {
@@ -65,6 +79,7 @@ impl VectorSet {
     pub(crate) fn push(&mut self, name: &[u8], attributes: &[u8]) {
         let (slot, name) = (self.elements.len(), Arc::<[u8]>::from(name));
         self.string_bytes += name.len() + STRING_OVERHEAD_BYTES;
+        self.zero_count += usize::from(self.is_zero(slot));
         self.slots.insert(Arc::clone(&name), slot);
         self.elements.push(Element { name, attributes: None });
         self.replace_attributes(slot, attributes);
@@ -73,6 +88,7 @@ impl VectorSet {
     /// Removes an element, and returns its attributes.
     pub(crate) fn remove(&mut self, slot: Slot) -> Option<Arc<[u8]>> {
         let attributes = self.replace_attributes(slot, b"");
+        self.zero_count -= usize::from(self.is_zero(slot));
         self.graph.remove(slot);
         let name = self.elements.swap_remove(slot).name;
         self.slots.remove(&name);

@@ -114,7 +114,8 @@ pub(super) fn similar(keyspace: &Keyspace, args: &mut Args<'_>, context: &Contex
         reply.array(0);
         return Ok(());
     };
-    let (query, options) = (take_query(set, args)?, Options::parse(args)?);
+    let (query, mut options) = (take_query(set, args)?, Options::parse(args)?);
+    options.is_exact |= set.has_many_zeros();
     let mut found = options.search(set, &query, context)?;
     context.check_memory()?;
     found.truncate(found.partition_point(|link| link.distance() / 2.0 <= options.epsilon).min(options.count));
