@@ -232,6 +232,14 @@ impl<'a> Searcher<'a> {
         within: Within<'_>,
     ) -> Outcome<(Cow<'a, RoaringBitmap>, MatchKind<'a>)> {
         let definition = &self.index.definition;
+        let charge = |(documents, kind)| self.charge(Match { documents, weight: 1.0, kind });
+        let stemmed = definition.text_fields(|field| field.is_stemmed) & fields;
+        // A named NOSTEM field must not match the stem. As in Redis, it does in a query that names no field.
+        if self.expanders.language.is_some() && fields != FieldMask::MAX && ![0, fields].contains(&stemmed) {
+            let parts =
+                [stemmed, fields & !stemmed].map(|part| self.word(word, part, phonetic, within).and_then(charge));
+            return self.any(parts.into_iter().collect::<Outcome<_>>()?);
+        }
         let expanded = self.expanders.terms(definition, word, fields, phonetic);
         self.budget.spend(expanded.len() * DOCUMENT_STEPS)?;
         // A parameter may look like the term of a stem.
@@ -251,7 +259,6 @@ impl<'a> Searcher<'a> {
             split.into_iter().map(|form| Phrase::of(tokens(&escape(form), &definition.stop_words, chinese), chinese));
         let phrases = phrases.filter(|phrase| !phrase.terms.is_empty());
         let found = phrases.map(|phrase| self.phrase(&phrase, fields, Proximity::default(), within));
-        let charge = |(documents, kind)| self.charge(Match { documents, weight: 1.0, kind });
         let children = found.chain([Ok(whole)]).map(|found| found.and_then(charge));
         self.any(children.collect::<Outcome<_>>()?)
     }
