@@ -6,6 +6,7 @@ Both sides use M 16, EF_CONSTRUCTION 200, one thread, and the least EF_RUNTIME t
 """
 
 import argparse
+import itertools
 import pathlib
 import random
 import statistics
@@ -15,7 +16,7 @@ from typing import Any
 
 import hnswlib  # type: ignore[import-not-found, import-untyped, unused-ignore]
 import numpy
-from servers import Server, command, p99, started
+from servers import Server, command, p99, print_ratio, started, wait_for
 
 DIMENSIONS = 384
 QUERY_COUNT = 2000
@@ -152,12 +153,36 @@ def measure_documents(program: pathlib.Path, count: int) -> None:
         print(f"a query that matches a hundred: median {times[250]:.2f} ms, 99 % within {times[495]:.2f} ms")
 
 
+def indexing_cpu_s(program: pathlib.Path, count: int) -> float:
+    """The CPU time for an index of texts with 100 words each, whose frequencies follow Zipf's law."""
+    source = random.Random(1)
+    stems = ("".join(source.choices("etaoinshrdlucmfw", k=source.randint(3, 9))) for _ in range(50_000))
+    vocabulary = [stem + source.choice(["", "", "s", "ing", "ed"]) for stem in stems]
+    weights = list(itertools.accumulate(1 / rank for rank in range(1, len(vocabulary) + 1)))
+    texts = (" ".join(source.choices(vocabulary, cum_weights=weights, k=100)) for _ in range(count))
+    with started(program, "--appendfsync", "everysec") as server:
+        server.load(command(b"HSET", b"t:%d" % at, b"body", text.encode()) for at, text in enumerate(texts))
+        time.sleep(2)
+        before = server.cpu_s()
+        server.client.execute_command(*words("FT.CREATE texts SCHEMA body TEXT"))
+        wait_for("the index", lambda: not server.client.info("search")["search_indexes_building"])
+        return server.cpu_s() - before
+
+
+def measure_texts(program: pathlib.Path, other: pathlib.Path, count: int) -> None:
+    name = f"CPU time to index {count:,} long texts, s, beside {other}"
+    print_ratio(name, lambda: indexing_cpu_s(program, count), lambda: indexing_cpu_s(other, count), 3)
+
+
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n", maxsplit=1)[0])
     parser.add_argument("cairn", type=pathlib.Path, help="the program of Cairn's server")
     parser.add_argument("--vectors", type=int, default=100_000, help="how many vectors; 0 skips them (100000)")
     parser.add_argument("--documents", type=int, default=1_000_000, help="how many documents; 0 skips them (1000000)")
+    parser.add_argument("--beside", type=pathlib.Path, help="another version's server, to compare the indexing of texts")
     options = parser.parse_args()
+    if options.beside:
+        measure_texts(options.cairn, options.beside, 100_000)
     if options.documents:
         measure_documents(options.cairn, options.documents // 10)
         measure_documents(options.cairn, options.documents)
