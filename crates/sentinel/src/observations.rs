@@ -33,6 +33,9 @@ const EMPTY_MASTER_GRACE_MS: u64 = 10_000;
 const LINK_NOTICED_MS: u64 = 3_000;
 /// A master reports a voter as silent within this time.
 const SILENCE_NOTICED_MS: u64 = 10_000;
+/// For this long after SENTINEL REMOVE, SENTINEL MONITOR finds the replicas of the master. Later, `cairn-admin status`
+/// has noticed that the Sentinel is silent.
+const REMEMBERED_MS: u64 = 30_000;
 /// The maximum number of servers, and of other Sentinels, that are tracked per master.
 const SERVERS_MAX: usize = 64;
 
@@ -136,17 +139,26 @@ struct ObservedMaster {
 pub(crate) struct Observations {
     id: String,
     masters: BTreeMap<String, ObservedMaster>,
+    /// The masters that were healthy at a recent SENTINEL REMOVE, with their running replicas and the time.
+    removed: Vec<(WatchedMaster, u64)>,
     pub(crate) host_names: HostNames,
 }
 
 impl Observations {
     pub(crate) fn new(id: String, masters: Vec<WatchedMaster>, now_ms: u64) -> Self {
-        let mut observations = Self { id, masters: BTreeMap::new(), host_names: HostNames::default() };
+        let mut observations =
+            Self { id, masters: BTreeMap::new(), removed: Vec::new(), host_names: HostNames::default() };
         masters.into_iter().for_each(|master| observations.watch(master, now_ms));
         observations
     }
 
-    pub(crate) fn watch(&mut self, configured: WatchedMaster, now_ms: u64) {
+    /// Begins to watch a master. One that was just removed keeps its replicas, because it may die before it names them.
+    pub(crate) fn watch(&mut self, mut configured: WatchedMaster, now_ms: u64) {
+        self.removed.retain(|(_, at_ms)| now_ms.saturating_sub(*at_ms) < REMEMBERED_MS);
+        let is_same =
+            |(known, _): &mut (WatchedMaster, u64)| known.name == configured.name && known.at == configured.at;
+        let known: Vec<_> = self.removed.extract_if(.., is_same).flat_map(|(known, _)| known.replicas).collect();
+        configured.replicas.extend(known);
         let address = |member: &Member| (member.host.clone(), member.port);
         let master = address(&configured.at);
         let known = std::iter::once(master.clone()).chain(configured.replicas.iter().map(address));
@@ -164,7 +176,15 @@ impl Observations {
         self.masters.get(name).is_some_and(|of| of.servers.contains_key(at))
     }
 
-    pub(crate) fn forget(&mut self, name: &str) {
+    pub(crate) fn forget(&mut self, name: &str, now_ms: u64) {
+        self.reset(name, now_ms);
+        let is_healthy = self.masters.get(name).is_some_and(|of| {
+            of.servers
+                .get(&of.master)
+                .is_some_and(|master| master.answers(now_ms) && master.fields.data_id == of.data_id)
+        });
+        self.removed.retain(|(known, at_ms)| known.name != name && now_ms.saturating_sub(*at_ms) < REMEMBERED_MS);
+        self.removed.extend(self.configured(name).filter(|_| is_healthy).map(|known| (known, now_ms)));
         self.masters.remove(name);
     }
 

@@ -502,7 +502,7 @@ impl<C: Clock> Watcher for Rc<Watch<C>> {
                 let master = WatchedMaster::new(name, Member { host, port }, quorum);
                 self.observations.borrow_mut().watch(master, self.now_ms());
             }
-            SentinelRequest::Remove(name) => self.observations.borrow_mut().forget(&name),
+            SentinelRequest::Remove(name) => self.observations.borrow_mut().forget(&name, self.now_ms()),
             SentinelRequest::Reset(pattern) => {
                 let names = self.observations.borrow().names();
                 let matching = names.iter().filter(|name| matches_glob(&pattern, name.as_bytes(), false));

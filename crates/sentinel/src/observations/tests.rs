@@ -332,3 +332,17 @@ fn a_replica_that_has_returned_empty_is_down_until_it_has_the_data() {
     observations.receive(NAME, &at(2), false, Some(&waiting), 1200);
     assert!(observations.watched(1300).masters[0].replicas[0].at.is_down);
 }
+
+#[test]
+fn a_master_that_is_monitored_again_may_die_before_it_names_its_replicas() {
+    let mut observations = observations();
+    let configured = observations.configured(NAME).unwrap();
+    observations.receive(NAME, &at(1), true, Some(&info(true, "data", 3, 2)), 1100);
+    observations.receive(NAME, &at(2), false, Some(&info(false, "data", 3, 1)), 1100);
+    observations.forget(NAME, 1200);
+    assert!(observations.servers().is_empty());
+    observations.watch(configured, 1300);
+    observations.record_broken_link(NAME, &at(1), 1300);
+    observations.receive(NAME, &at(2), true, Some(&info(true, "data", 4, 1)), 2200);
+    assert_eq!(master(&observations), 2);
+}
