@@ -105,6 +105,8 @@ impl Continuation<'_> {
         }
         if copy.differs {
             end += ", and a check has found that it DIFFERS from its master";
+        } else if copy.is_disputed {
+            end += ", and a check has found that another copy DIFFERS from it, so it may be the wrong one";
         }
         if copy.last_write_ms > 0 {
             end += &format!(", written {} s ago", now_ms.saturating_sub(copy.last_write_ms) / 1000);

@@ -107,6 +107,24 @@ fn a_disputed_replica_answers_no_linearizable_read_and_gets_no_master_by_its_zon
 }
 
 #[test]
+fn a_recovery_warns_of_a_master_that_its_replicas_contradict() {
+    let (mut trio, admin) = trio();
+    let leader = trio.leader();
+    for line in ["SET order paid", "DEBUG SET-LOCAL order open"] {
+        assert_eq!(trio.nodes[leader].client().run(line), Value::ok());
+    }
+    admin.says("check", 5, "order");
+    trio.others(leader).into_iter().for_each(|other| trio.nodes[other].kill());
+    let warns = |admin: &Admin, line: &str| {
+        let (_, output, errors) = admin.run(line);
+        (output + &errors).contains("the wrong one")
+    };
+    wait_for("the warning", || warns(&Admin::of([&trio.nodes[leader]]), "recover --dry-run").then_some(()));
+    trio.nodes[leader].kill();
+    assert!(warns(&Admin::offline(), &format!("recover --dir {} --dry-run", data(&trio.nodes[leader]).display())));
+}
+
+#[test]
 fn a_replaced_replica_checks_again_when_it_takes_over_from_a_wrong_master() {
     let (trio, admin) = trio();
     let odd = trio.leader();

@@ -289,6 +289,9 @@ pub struct Replica {
     /// The replica would take no writes after a failover: its node has priority 0, or only votes.
     #[prost(bool, tag = "26")]
     pub is_unpromotable: bool,
+    /// The last check has found copies that differ, and has left open which one is right.
+    #[prost(bool, tag = "27")]
+    pub is_disputed: bool,
 }
 /// A problem that needs attention.
 #[derive(serde::Serialize, serde::Deserialize)]

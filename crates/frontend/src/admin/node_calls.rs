@@ -99,8 +99,14 @@ pub(crate) async fn recover(node: &Service, request: NodeRequest) -> CallResult 
     let named = responsive_node(&cluster, if request.node.is_empty() { &best.node } else { &request.node })?;
     let others: Vec<&str> =
         cluster.nodes.iter().filter(|other| other.id != named.id).map(|other| &*other.address).collect();
-    let differs = lost.replicas.iter().any(|replica| replica.node == named.id && replica.differs);
-    let warning = if differs { " A check has found that its data DIFFERS from its master's." } else { "" };
+    let copy = lost.replicas.iter().find(|replica| replica.node == named.id);
+    let warning = match copy {
+        Some(copy) if copy.differs => " A check has found that its data DIFFERS from its master's.",
+        Some(copy) if copy.is_disputed => {
+            " A check has found that another copy DIFFERS from it, so it may be the wrong one."
+        }
+        _ => "",
+    };
     let plan = format!(
         "make {} the only voter.{warning} The last writes may be MISSING. Never start {} again without emptying their data directories",
         named.address,

@@ -140,6 +140,7 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy, mu
             .chain(&must_run.then(|| node.control.id()))
             .map(ToString::to_string)
             .collect(),
+        is_disputed: open.is_some_and(|replica| replica.shard.checks.is_disputed()),
         differs: open.is_some_and(|replica| replica.shard.checks.differs()),
         checked_ms: open.and_then(|replica| replica.shard.checks.record()).map_or(0, |record| record.time_ms),
         ..Replica::default()

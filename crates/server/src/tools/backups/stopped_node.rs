@@ -74,7 +74,7 @@ impl<'a> StoredLog<'a> {
     }
 }
 
-/// A warning for the operator if the last check has found that this replica differs from its master.
+/// A warning for the operator if the last check has found that this replica differs from its master, or may be wrong.
 pub(super) async fn warning_if_differs(
     store: &Store,
     replica: &LocalReplica,
@@ -88,12 +88,16 @@ pub(super) async fn warning_if_differs(
     while let Some(entries) = log.read().await? {
         record = entries.iter().rev().find_map(|entry| node::entry_check(&entry.bytes)).or(record);
     }
-    Ok(record.and_then(|record| record.is_fenced(replica.group, replica.replica)).map(|_| {
-        format!(
-            "WARNING: the last check has found that this copy of shard {} DIFFERS from its master. Prefer another copy, or a backup",
-            super::short_id(&replica.group.to_string())
-        )
-    }))
+    let Some(record) = record.filter(|record| record.group == replica.group) else { return Ok(None) };
+    let shard = super::short_id(&replica.group.to_string()).to_owned();
+    Ok(match record.is_fenced(replica.group, replica.replica) {
+        Some(_) => Some(format!(
+            "WARNING: the last check has found that this copy of shard {shard} DIFFERS from its master. Prefer another copy, or a backup"
+        )),
+        None => record.differing.iter().any(|(_, is_fenced)| !is_fenced).then(|| {
+            format!("WARNING: the last check has found that another copy of shard {shard} DIFFERS from this one, which may be the wrong one")
+        }),
+    })
 }
 
 /// Asks the operator, and fails unless the answer is yes.
