@@ -179,7 +179,7 @@ if __name__ == "__main__":
     parser.add_argument("cairn", type=pathlib.Path, help="the program of Cairn's server")
     parser.add_argument("--vectors", type=int, default=100_000, help="how many vectors; 0 skips them (100000)")
     parser.add_argument("--documents", type=int, default=1_000_000, help="how many documents; 0 skips them (1000000)")
-    parser.add_argument("--beside", type=pathlib.Path, help="another version's server, to compare the indexing of texts")
+    parser.add_argument("--beside", type=pathlib.Path, help="another server, to compare the indexing of texts")
     options = parser.parse_args()
     if options.beside:
         measure_texts(options.cairn, options.beside, 100_000)
