@@ -152,7 +152,8 @@ impl Observations {
         observations
     }
 
-    /// Begins to watch a master. One that was just removed keeps its replicas, because it may die before it names them.
+    /// Begins to watch a master. After a recent SENTINEL REMOVE its known replicas are watched too, because the master
+    /// may die before its first INFO.
     pub(crate) fn watch(&mut self, mut configured: WatchedMaster, now_ms: u64) {
         self.removed.retain(|(_, at_ms)| now_ms.saturating_sub(*at_ms) < REMEMBERED_MS);
         let is_same =

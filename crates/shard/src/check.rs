@@ -130,8 +130,8 @@ impl Checks {
         self.is_suspect.load(Relaxed)
     }
 
-    /// Whether the last check has left open who is right: a replica differs, and is not fenced. A result that
-    /// this replica holds and has not applied since its start counts too.
+    /// Whether the last check has left open who is right: a replica differs, and is not fenced. It is also true
+    /// after a start, until the replica has applied a check in its log that has found a difference.
     #[inline]
     pub fn is_disputed(&self) -> bool {
         self.is_disputed.load(Relaxed)

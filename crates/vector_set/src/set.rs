@@ -10,7 +10,8 @@ use crate::vector::{Space, Vector};
 
 /// The counters of an `Arc`, and on average the allocator's rounding.
 const STRING_OVERHEAD_BYTES: usize = 24;
-/// With one zero vector among so many elements, a search through the graph misses about one element in a hundred.
+/// Each zero vector takes about a third of one element's links. So at this ratio, zero vectors hide an estimated 1 % of
+/// the elements from a search through the graph.
 const ELEMENTS_PER_ZERO_MIN: usize = 32;
 
 #[derive(Clone)]

@@ -1,8 +1,9 @@
 //! Finds a second master at the address of a member. That server has lost its directory and started a group of its own,
 //! or was promoted while the master kept running, or was recovered beside another survivor.
 //!
-//! Only a server that knows the member (sought.rs) can notice that, so it tells the other one ([`Request::SecondMaster`]). Both then
-//! report the problem. The other server also stops serving data, unless it has replicas or an operator has chosen it.
+//! Only a server that knows the member (sought.rs) can notice that, so it tells the other one
+//! ([`Request::SecondMaster`]). Both then report the problem.
+//! The other server also stops serving data, unless it has replicas or an operator has chosen it.
 //! A replica that has lost its master stops only a server that has just started with an empty directory, because that
 //! replica may be long forgotten.
 //!

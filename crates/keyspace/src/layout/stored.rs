@@ -1,4 +1,4 @@
-//! A value on its way into a partition, beside its record, and on its way out.
+//! The forms of a value in a partition: new, stored, borrowed and removed. Each may be resident or cold.
 
 use std::sync::OnceLock;
 
@@ -33,8 +33,8 @@ impl<'a> Content<'a> {
 
 /// A value in a [`crate::SpillStore`]. Dropping it frees its room.
 pub trait SpilledValue: Send + Sync {
-    /// Returns the value, with its encoding and its order of iteration. It must not return if it cannot: an error reply
-    /// on one replica would make the replicas differ.
+    /// Returns the value, with its encoding and its order of iteration. It must panic if it cannot load the value,
+    /// because an error reply on one replica would make the replicas differ.
     fn load(&self) -> Value;
 }
 
@@ -62,7 +62,7 @@ impl ColdValue {
         Content::of(self.loaded.get_or_init(|| self.spilled.load()))
     }
 
-    /// The value, which does not stay here if it had to be loaded.
+    /// Returns the value. Unlike [`Self::content`], it does not cache what it loads.
     #[cold]
     pub(crate) fn to_value(&self) -> Value {
         self.loaded.get().cloned().unwrap_or_else(|| self.spilled.load())

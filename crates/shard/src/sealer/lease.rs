@@ -20,8 +20,8 @@ pub(super) fn check(replica: &Replica, now_ns: u64) {
     }
 }
 
-/// On a follower that has lost contact or differs: invalidates all client-side caches and ends the blocked reads, because it may
-/// miss writes. The sealer calls this once a second if reads must be linearizable.
+/// On a follower that has lost contact or differs: invalidates all client-side caches and ends the blocked reads.
+/// The sealer calls this once a second if reads must be linearizable.
 pub(super) fn check_follower(replica: &Replica) {
     if replica.leads() || replica.is_in_touch() && !replica.shard.checks.is_suspect() {
         return;

@@ -14,7 +14,7 @@ use crate::vector::Vector;
 
 /// Comparing this many dimensions is one of [`Context::steps_max`].
 const DIMENSIONS_PER_STEP: usize = 128;
-/// A search that copies have stopped is repeated with so many times the candidates.
+/// If copies of one vector fill the candidates, the search is repeated with this many times as many.
 const WIDENING_FACTOR: usize = 4;
 /// Following links costs about so many comparisons for each candidate.
 const COMPARISONS_PER_CANDIDATE: usize = 8;
