@@ -49,6 +49,7 @@
 //! | The neighbours of a bucket, for `twa` | may be samples that fail a filter | are the nearest numbers that pass |
 //! | A late or deleted sample in the source of a `twa` rule | changes its own bucket | also changes the neighbours |
 //! | A time series that is named like an option | is refused | works |
+//! | Equal vectors in a vector set | take the links of other elements | form a chain |
 //! | FT.SUGADD, FT.SUGDEL, and RESTORE of suggestions | fail | run |
 
 use keyspace::Semantics;

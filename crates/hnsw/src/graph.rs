@@ -7,6 +7,7 @@
 //!
 //! A change has two steps. Planning computes all distances and only reads the graph. Applying stores the new links.
 
+mod copies;
 mod draft;
 mod link;
 mod linking;
@@ -132,10 +133,21 @@ impl<S: Space> Graph<S> {
 
     /// The slow part of [`Self::insert`].
     pub fn plan_insertion(&self, name: &[u8], vector: S::Vector, effort: usize) -> Change<S::Vector> {
-        let level = murmur64(name, 1).leading_zeros() as usize / 4;
+        let level = level_of(name);
+        let candidates = self.candidates(&vector, level, effort, |_| false);
+        self.plan_links(vector, level, candidates, |_| false)
+    }
+
+    fn plan_links(
+        &self,
+        vector: S::Vector,
+        level: usize,
+        candidates: Vec<(usize, Vec<Link>)>,
+        is_copy: impl Fn(Slot) -> bool,
+    ) -> Change<S::Vector> {
         let mut draft = Draft::new(self);
-        for (layer, candidates) in self.candidates(&vector, level, effort.max(self.new_links())) {
-            draft.connect(&vector, layer, &candidates);
+        for (layer, candidates) in candidates {
+            draft.connect(&vector, layer, &candidates, &is_copy);
         }
         Change { node: NodeChange::Insert(Node::new(vector, level)), links: draft.finish() }
     }
@@ -205,4 +217,8 @@ impl<S: Space> Graph<S> {
         self.link_count = self.link_count + links.len() - node.links(layer).len();
         *layer.checked_sub(1).map_or(&mut node.base, |upper| &mut node.upper[upper]) = links;
     }
+}
+
+fn level_of(name: &[u8]) -> usize {
+    murmur64(name, 1).leading_zeros() as usize / 4
 }

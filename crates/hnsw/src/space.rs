@@ -23,6 +23,11 @@ pub trait Space {
     /// The memory that [`Self::distance`] reads. It has the same length for all vectors.
     fn elements<'a>(&self, vector: &'a Self::Vector) -> &'a [u8];
 
+    /// Whether two vectors have the same distance from every vector.
+    fn is_equal(&self, one: &Self::Vector, other: &Self::Vector) -> bool {
+        self.elements(one) == self.elements(other)
+    }
+
     /// A cheap number that is at most the distance, and not NaN. A search skips the nodes that it rules out.
     fn lower_bound(&self, _origin: Origin, _from: &Self::Vector, _node: &Self::Vector) -> f32 {
         f32::NEG_INFINITY

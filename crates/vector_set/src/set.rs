@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use hnsw::{Graph, Slot, Table};
-use keyspace::OrderedMap;
+use keyspace::{OrderedMap, Semantics};
 
 use crate::projection::Projection;
 use crate::vector::{Space, Vector};
 
 /// The counters of an `Arc`, and on average the allocator's rounding.
 const STRING_OVERHEAD_BYTES: usize = 24;
-/// Each zero vector takes about a third of one element's links. So at this ratio, zero vectors hide an estimated 1 % of
-/// the elements from a search through the graph.
+/// Each zero vector that is not chained takes about a third of one element's links. So at this ratio, they hide an
+/// estimated 1 % of the elements from a search through the graph.
 const ELEMENTS_PER_ZERO_MIN: usize = 32;
 
 #[derive(Clone)]
@@ -23,8 +23,10 @@ pub(crate) struct VectorSet {
     pub(crate) slots: OrderedMap<Arc<[u8]>, Slot>,
     /// How many elements have attributes.
     pub(crate) attributed_count: usize,
-    /// How many vectors are all zeros.
-    zero_count: usize,
+    /// The slots of the vectors that are all zeros, each with whether it got ordinary links. A search cannot find them,
+    /// because they are equally far from all vectors.
+    zeros: OrderedMap<Slot, bool>,
+    linked_zero_count: usize,
     string_bytes: usize,
 }
 
@@ -39,7 +41,8 @@ impl VectorSet {
     /// A set without elements. The caller must [`Self::push`] one for each node that the graph has already.
     pub(crate) fn new(graph: Graph<Space>, projection: Option<Projection>) -> Self {
         let (elements, slots) = (Table::new(), OrderedMap::default());
-        Self { graph, projection, elements, slots, attributed_count: 0, zero_count: 0, string_bytes: 0 }
+        let zeros = OrderedMap::default();
+        Self { graph, projection, elements, slots, attributed_count: 0, zeros, linked_zero_count: 0, string_bytes: 0 }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -50,14 +53,15 @@ impl VectorSet {
         self.slots.get(name).copied()
     }
 
-    /// Whether a search should compare all elements. A zero vector is equally far from all others, so all zero vectors
-    /// link to the same few elements, which lose their other links.
-    pub(crate) fn has_many_zeros(&self) -> bool {
-        self.zero_count * ELEMENTS_PER_ZERO_MIN > self.len()
+    /// Whether a search must compare all elements. Redis and [`Semantics::V2`] link all zero vectors to the same few
+    /// elements, which lose their other links. And a search cannot begin in a chain of copies.
+    pub(crate) fn needs_scan(&self) -> bool {
+        self.linked_zero_count.saturating_sub(1) * ELEMENTS_PER_ZERO_MIN > self.len()
+            || self.graph.is_copy(self.graph.top().1)
     }
 
-    fn is_zero(&self, slot: Slot) -> bool {
-        self.graph.space.components(&self.graph.nodes[slot].vector).all(|component| component == 0.0)
+    fn is_zero(&self, vector: &Vector) -> bool {
+        self.graph.space.components(vector).all(|component| component == 0.0)
     }
 
     pub(crate) fn allocated_bytes(&self) -> usize {
@@ -68,9 +72,21 @@ impl VectorSet {
 
     /// Adds an element, or replaces its vector. It keeps its attributes unless others are given. Returns whether it is
     /// new.
-    pub(crate) fn put(&mut self, name: &[u8], vector: Vector, attributes: Option<&[u8]>, effort: usize) -> bool {
-        let old = self.slot(name).map(|slot| self.remove(slot));
-        self.graph.insert(name, vector, effort);
+    pub(crate) fn put(
+        &mut self,
+        name: &[u8],
+        vector: Vector,
+        attributes: Option<&[u8]>,
+        effort: usize,
+        semantics: Semantics,
+    ) -> bool {
+        let old = self.slot(name).map(|slot| self.remove(slot, semantics));
+        if semantics < Semantics::V3 {
+            self.graph.insert(name, vector, effort);
+        } else {
+            let zero = self.zeros.at(0).map(|(slot, _)| *slot);
+            self.graph.insert_chained(name, vector, effort, zero);
+        }
         let kept = old.as_ref().and_then(Option::as_deref);
         self.push(name, attributes.or(kept).unwrap_or_default());
         old.is_none()
@@ -80,22 +96,37 @@ impl VectorSet {
     pub(crate) fn push(&mut self, name: &[u8], attributes: &[u8]) {
         let (slot, name) = (self.elements.len(), Arc::<[u8]>::from(name));
         self.string_bytes += name.len() + STRING_OVERHEAD_BYTES;
-        self.zero_count += usize::from(self.is_zero(slot));
+        if self.is_zero(&self.graph.nodes[slot].vector) {
+            let is_linked = !self.graph.is_copy(slot);
+            self.zeros.insert(slot, is_linked);
+            self.linked_zero_count += usize::from(is_linked);
+        }
         self.slots.insert(Arc::clone(&name), slot);
         self.elements.push(Element { name, attributes: None });
         self.replace_attributes(slot, attributes);
     }
 
     /// Removes an element, and returns its attributes.
-    pub(crate) fn remove(&mut self, slot: Slot) -> Option<Arc<[u8]>> {
+    pub(crate) fn remove(&mut self, slot: Slot, semantics: Semantics) -> Option<Arc<[u8]>> {
         let attributes = self.replace_attributes(slot, b"");
-        self.zero_count -= usize::from(self.is_zero(slot));
-        self.graph.remove(slot);
-        let name = self.elements.swap_remove(slot).name;
+        let name = Arc::clone(&self.elements[slot].name);
+        let freed = if semantics < Semantics::V3 {
+            self.graph.remove(slot);
+            slot
+        } else {
+            self.graph.remove_chained(slot)
+        };
+        self.elements[slot] = self.elements[freed].clone();
+        self.elements.swap_remove(freed);
+        let last = self.elements.len();
+        for moved in [slot, freed].into_iter().filter(|moved| *moved < last) {
+            self.slots.insert(Arc::clone(&self.elements[moved].name), moved);
+        }
         self.slots.remove(&name);
         self.string_bytes -= name.len() + STRING_OVERHEAD_BYTES;
-        if slot < self.elements.len() {
-            self.slots.insert(Arc::clone(&self.elements[slot].name), slot);
+        self.linked_zero_count -= usize::from(self.zeros.remove(&freed) == Some(true));
+        if let Some(is_linked) = self.zeros.remove(&last) {
+            self.zeros.insert(freed, is_linked);
         }
         attributes
     }

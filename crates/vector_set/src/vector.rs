@@ -117,6 +117,15 @@ impl hnsw::Space for Space {
     fn elements<'a>(&self, vector: &'a Vector) -> &'a [u8] {
         &vector.bytes
     }
+
+    fn is_equal(&self, one: &Vector, other: &Vector) -> bool {
+        let [floats, others] = [one, other].map(|of| of.bytes.as_chunks().0.iter().copied().map(f32::from_le_bytes));
+        match self.quantization {
+            // Zeros may differ in their signs.
+            Quantization::None => floats.eq(others),
+            Quantization::Int8 | Quantization::Binary => one.range == other.range && one.bytes == other.bytes,
+        }
+    }
 }
 
 /// Sums in Redis's order, so that both servers store the same bytes.

@@ -24,7 +24,8 @@ impl Link {
     }
 
     /// A link of the same length to another node.
-    pub(super) fn with_slot(self, slot: Slot) -> Self {
+    #[must_use]
+    pub fn with_slot(self, slot: Slot) -> Self {
         Self { slot, ..self }
     }
 

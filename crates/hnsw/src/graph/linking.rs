@@ -15,7 +15,13 @@ impl<S: Space> Draft<'_, S> {
     ///
     /// A candidate is *covered* if a nearer neighbour is closer to it than the new node is. Links to the other
     /// candidates lead in different directions, so they come first.
-    pub(super) fn connect(&mut self, new: &S::Vector, layer: usize, candidates: &[Link]) {
+    pub(super) fn connect(
+        &mut self,
+        new: &S::Vector,
+        layer: usize,
+        candidates: &[Link],
+        is_copy: impl Fn(Slot) -> bool,
+    ) {
         let slot = self.graph.nodes.len();
         let (wanted, mut covered, mut attempts) = (self.graph.new_links(), Vec::new(), 0);
         let is_done = |draft: &Self, attempts| draft.links(slot, layer).len() == wanted || attempts == 2 * wanted;
@@ -40,7 +46,8 @@ impl<S: Space> Draft<'_, S> {
         if self.links(slot, layer).is_empty() {
             // The candidates are full, so the node goes into the middle of a short link.
             let nearest = candidates[0];
-            let other = self.links(nearest.slot, layer)[0].slot;
+            let links = self.links(nearest.slot, layer);
+            let other = links.iter().find(|link| !is_copy(link.slot)).unwrap_or(&links[0]).slot;
             self.unlink(nearest.slot, layer, other);
             self.link(slot, layer, nearest);
             self.link(slot, layer, self.graph.measure(new, other));

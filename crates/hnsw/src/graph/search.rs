@@ -97,40 +97,49 @@ impl<S: Space> Graph<S> {
         nearest.into_sorted()
     }
 
-    /// Like [`Self::scan`], but follows links, and may miss nodes. A higher `count` misses fewer.
+    /// Like [`Self::scan`], but follows links, and may miss nodes. A higher `count` misses fewer. It leaves out
+    /// [copies](Self::copies_of).
     pub fn search(&self, query: &S::Vector, count: usize, filtering: &mut Filtering<'_>) -> Vec<Link> {
-        if self.nodes.len() as usize <= count {
-            return self.scan(query, count, filtering.accepts);
-        }
         let Filtering { accepts, effort } = filtering;
         let mut collector = NearestAccepted { nearest: Nearest::new(count), accepts, remaining_effort: *effort };
-        self.explore(query, &mut collector);
+        let skips = |slot| self.is_dead_end(slot);
+        if let Some(entry) = self.entry(Origin::Query, query, 0, skips) {
+            self.search_layer(Origin::Query, query, (0, entry), skips, &mut collector);
+        }
         collector.nearest.into_sorted()
     }
 
     /// Follows the links of layer 0, nearest node first, until the collector excludes all that remain.
     pub fn explore(&self, query: &S::Vector, collector: &mut impl Collector) {
-        if !self.nodes.is_empty() {
-            let entry = self.descend(Origin::Query, query, 0);
-            self.search_layer(Origin::Query, query, 0, entry, collector);
+        if let Some(entry) = self.entry(Origin::Query, query, 0, |_| false) {
+            self.search_layer(Origin::Query, query, (0, entry), |_| false, collector);
         }
     }
 
-    /// For each layer up to `level` that has nodes: the `count` nodes that are nearest to a new one.
-    pub(super) fn candidates(&self, new: &S::Vector, level: usize, count: usize) -> Vec<(usize, Vec<Link>)> {
-        if self.nodes.is_empty() {
-            return Vec::new();
-        }
-        let mut entry = self.descend(Origin::Node, new, level);
+    /// For each layer up to `level` that has nodes, from the highest: the nodes that are nearest to a new one.
+    pub(super) fn candidates(
+        &self,
+        new: &S::Vector,
+        level: usize,
+        effort: usize,
+        skips: impl Fn(Slot) -> bool,
+    ) -> Vec<(usize, Vec<Link>)> {
+        let Some(mut entry) = self.entry(Origin::Node, new, level, &skips) else { return Vec::new() };
         let search = |layer| {
-            let mut all =
-                NearestAccepted { nearest: Nearest::new(count), accepts: |_| true, remaining_effort: usize::MAX };
-            self.search_layer(Origin::Node, new, layer, entry, &mut all);
+            let nearest = Nearest::new(effort.max(self.new_links()));
+            let mut all = NearestAccepted { nearest, accepts: |_| true, remaining_effort: usize::MAX };
+            self.search_layer(Origin::Node, new, (layer, entry), &skips, &mut all);
             let found = all.nearest.into_sorted();
             entry = found[0].slot;
             (layer, found)
         };
         (0..=level.min(self.top().0)).rev().map(search).collect()
+    }
+
+    /// Where a search of the layer `level` begins; `None` in an empty graph.
+    fn entry(&self, origin: Origin, from: &S::Vector, level: usize, skips: impl Fn(Slot) -> bool) -> Option<Slot> {
+        let entry = (!self.nodes.is_empty()).then(|| self.descend(origin, from, level))?;
+        Some(std::iter::once(entry).chain(0..self.nodes.len()).find(|slot| !skips(*slot)).unwrap_or(entry))
     }
 
     /// Goes from the highest node to ever nearer ones, on the layers above `level`.
@@ -157,14 +166,14 @@ impl<S: Space> Graph<S> {
         &self,
         origin: Origin,
         from: &S::Vector,
-        layer: usize,
-        entry: Slot,
+        (layer, entry): (usize, Slot),
+        skips: impl Fn(Slot) -> bool,
         collector: &mut impl Collector,
     ) {
         let (mut probe, mut open, mut visited_count) = (Probe::new(self, origin, from, entry), BinaryHeap::new(), 1);
         loop {
             for link in probe.measure() {
-                if !collector.excludes(link) {
+                if !collector.excludes(link) && (link.slot == entry || !skips(link.slot)) {
                     open.push(Reverse(link));
                     collector.add(link);
                 }

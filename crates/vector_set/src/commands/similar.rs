@@ -1,8 +1,9 @@
 //! VSIM: finds the elements that are most similar to a vector.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 
-use hnsw::{Filtering, Link, Space as _};
+use hnsw::{Filtering, Link, Slot, Space as _};
 use keyspace::{Context, Keyspace};
 use module_api::{Args, Outcome};
 use resp::{Protocol, Reply};
@@ -87,20 +88,65 @@ impl<'a> Options<'a> {
         let effort = if self.filter.is_some() { filter_effort } else { usize::MAX };
         let wanted_count = self.effort.max(self.count);
         let mut count = wanted_count;
-        loop {
-            let found = set.graph.search(query, count, &mut Filtering { accepts, effort });
-            // Copies of one vector link mostly to each other. If they fill the candidates, the search ends among them.
-            if found.len() < count || 2 * distinct_count(set, &found) >= wanted_count {
+        while count == wanted_count || count.saturating_mul(COMPARISONS_PER_CANDIDATE) < set.len() {
+            check_steps(count.min(set.len()))?;
+            let copies_max = count.saturating_add(self.filter.as_ref().map_or(0, |_| filter_effort));
+            let mut filtering = Filtering { accepts, effort };
+            let Some(originals) = search_originals(set, query, count, copies_max, &mut filtering) else { break };
+            // Copies that are not chained link mostly to each other. If they fill the candidates, the search ends there.
+            if originals.len() < count || 2 * distinct_count(set, &originals) >= wanted_count {
+                let Some(found) = with_copies(set, &originals, self.count, copies_max, accepts) else { break };
                 return Ok(found);
             }
             count = count.saturating_mul(WIDENING_FACTOR);
-            if count.saturating_mul(COMPARISONS_PER_CANDIDATE) >= set.len() {
-                check_steps(set.len())?;
-                return Ok(set.graph.scan(query, self.count, accepts));
+        }
+        check_steps(set.len())?;
+        Ok(set.graph.scan(query, self.count, accepts))
+    }
+}
+
+/// Searches for the nodes that are accepted or have an accepted copy. Gives up after `copies_max` rejected copies.
+fn search_originals(
+    set: &VectorSet,
+    query: &Vector,
+    count: usize,
+    copies_max: usize,
+    filtering: &mut Filtering<'_>,
+) -> Option<Vec<Link>> {
+    let mut rejected_count = 0;
+    let accepts = &mut |original| {
+        (filtering.accepts)(original)
+            || set.graph.copies_of(original).any(|copy| {
+                let ends = rejected_count > copies_max || (filtering.accepts)(copy);
+                rejected_count += usize::from(!ends);
+                ends
+            })
+    };
+    let found = set.graph.search(query, count, &mut Filtering { accepts, effort: filtering.effort });
+    (rejected_count <= copies_max).then_some(found)
+}
+
+/// The first `count` accepted nodes among sorted originals and their copies. Gives up after `copies_max` rejected copies.
+fn with_copies(
+    set: &VectorSet,
+    originals: &[Link],
+    count: usize,
+    copies_max: usize,
+    accepts: &mut dyn FnMut(Slot) -> bool,
+) -> Option<Vec<Link>> {
+    let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
+    for original in originals {
+        for slot in std::iter::once(original.slot).chain(set.graph.copies_of(original.slot)) {
+            if found.len() == count {
+                return Some(found);
+            } else if seen.len() - found.len() > copies_max.saturating_add(originals.len()) {
+                return None;
+            } else if seen.insert(slot) && accepts(slot) {
+                found.push(original.with_slot(slot));
             }
-            check_steps(count)?;
         }
     }
+    Some(found)
 }
 
 /// Counts the runs of equal vectors among results that are sorted by distance.
@@ -115,7 +161,7 @@ pub(super) fn similar(keyspace: &Keyspace, args: &mut Args<'_>, context: &Contex
         return Ok(());
     };
     let (query, mut options) = (take_query(set, args)?, Options::parse(args)?);
-    options.is_exact |= set.has_many_zeros();
+    options.is_exact |= set.needs_scan() || set.len() <= options.effort.max(options.count);
     let mut found = options.search(set, &query, context)?;
     context.check_memory()?;
     found.truncate(found.partition_point(|link| link.distance() / 2.0 <= options.epsilon).min(options.count));

@@ -104,11 +104,11 @@ pub(super) fn add(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Contex
     let vector_for = |set: &VectorSet| to_vector(set.graph.space, set.projection.as_ref(), &addition.components);
     if let Some(mut set) = keyspace.edit_module::<VectorSet>(context, key)? {
         let vector = addition.check_options(&set).and_then(|()| vector_for(&set))?;
-        reply.boolean(set.put(name, vector, attributes, effort));
+        reply.boolean(set.put(name, vector, attributes, effort, context.semantics));
         return Ok(());
     }
     let mut set = addition.new_set()?;
-    reply.boolean(set.put(name, vector_for(&set)?, attributes, effort));
+    reply.boolean(set.put(name, vector_for(&set)?, attributes, effort, context.semantics));
     keyspace.put_module(context, key, set);
     Ok(())
 }
@@ -117,7 +117,7 @@ pub(super) fn remove(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Con
     let (key, name) = (args.bytes()?, args.bytes()?);
     let left = keyspace.edit_module::<VectorSet>(context, key)?.and_then(|mut set| {
         let slot = set.slot(name)?;
-        set.remove(slot);
+        set.remove(slot, context.semantics);
         Some(set.len())
     });
     if left == Some(0) {
