@@ -201,15 +201,13 @@ impl<'a> Parser<'a> {
     }
 
     fn word(&mut self) -> Outcome<Option<Node>> {
-        let is_parameter = matches!(self.scanner.token, Token::Text(text) if text.kind == TextKind::Parameter);
         let word = lowercase(unescape(self.value()?)).into_owned();
         if word.is_empty() {
             return self.empty_text().map(Some);
         }
         let Grammar { definition, language, stop_words, .. } = self.grammar;
         let fields = self.fields;
-        let node =
-            |word: Vec<u8>| (is_parameter || !stop_words.contains(&word)).then(|| Clause::Word(word, fields).into());
+        let node = |word: Vec<u8>| (!stop_words.contains(&word)).then(|| Clause::Word(word, fields).into());
         if !definition.may_have_chinese(language) || !is_split(&word, Language::chinese()) {
             return Ok(node(word));
         }
