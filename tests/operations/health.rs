@@ -67,7 +67,7 @@ fn refused_writes_and_a_refused_login_are_problems() {
 
     let master = Server::start_with_password("secret", &[]);
     assert_eq!(server.client().run(&format!("REPLICAOF 127.0.0.1 {}", master.port)), Value::ok());
-    admin.await_status(5, &format!("cannot replicate from {}", address(master.port)));
+    admin.await_status(6, &format!("cannot replicate from {}", address(master.port)));
 }
 
 #[test]

@@ -36,6 +36,22 @@ fn the_master_stays_while_the_replica_in_its_zone_is_held_up() {
 }
 
 #[test]
+fn a_replica_that_is_elected_while_it_is_held_up_hands_over() {
+    let trio = Trio::start(&["--enable-debug-command", "yes"]);
+    wait_for("three voters", || trio.all_vote().then_some(()));
+    let leader = trio.leader();
+    let slow = trio.others(leader)[0];
+    let mut held_up = trio.nodes[slow].client();
+    held_up.send(b"DEBUG SLEEP 600\r\n").expect("the connection is open");
+    let mut master = trio.nodes[leader].client();
+    let term = || trio.nodes[leader].info("raft_term");
+    let before = term();
+    assert_eq!(master.run(&format!("FAILOVER TO 127.0.0.1 {}", trio.nodes[slow].port)), Value::ok());
+    wait_for("an election", || (term() != before).then_some(()));
+    trio.write_somewhere(&trio.others(slow), &[b"SET", b"key", b"1"]);
+}
+
+#[test]
 fn only_a_visible_replica_becomes_the_master_of_a_shard() {
     let nodes = Nodes::create_with(6, 1, &["leader-zone home"]);
     nodes.await_whole();

@@ -326,12 +326,43 @@ fn a_recovered_server_stops_the_former_members_that_return_empty() {
 }
 
 #[test]
+fn a_recovered_server_looks_for_a_former_member_until_an_operator_removes_that() {
+    let _room = Room::take(4);
+    let mut first = start(USERS, &[]);
+    let lines = |master: &Server| format!("{USERS}replicaof 127.0.0.1 {}\nadmin-port {}\n", master.port, free_port());
+    let [survivor, mut third] = [(); 2].map(|()| start(&lines(&first), &[]));
+    await_reply(survivor.port, "INFO raft", "raft_voters:3");
+    for count in [1, 2] {
+        assert_eq!(await_increment(first.port), count);
+        await_value(survivor.port, &count.to_string());
+    }
+    wipe(&mut first);
+    third.kill();
+    let admin = Admin::of([&survivor]);
+    wait_for("the recovery", || (admin.run("recover --force").0 == 0).then_some(()));
+    let new = [(); 2].map(|()| start(&lines(&survivor), &[]));
+    admin.await_well();
+    admin.does(&format!("failover --to 127.0.0.1:{}", new[0].port));
+
+    first.relaunch();
+    await_reply(first.port, "GET key", &format!("127.0.0.1:{}", new[0].port));
+    admin.does(&format!("remove 127.0.0.1:{}", first.port));
+    wipe(&mut first);
+    first.relaunch();
+    assert_eq!(await_increment(first.port), 1);
+    admin.says(&format!("remove 127.0.0.1:{}", first.port), 1, "");
+}
+
+#[test]
 fn an_empty_server_is_offered_to_no_reader_before_its_first_copy() {
     let _room = Room::take(2);
     let [master_port, sentinel_port, http_port] = [(); 3].map(|()| free_port());
     let lines = format!("replicaof 127.0.0.1 {master_port}\nsentinel-port {sentinel_port}\nhttp-port {http_port}\n");
     let replica = start(&lines, &[]);
     wait_for("the reason", || page(http_port, "/readyz").1.contains("has no data yet").then_some(()));
+    for read in ["GET key", "DBSIZE", "KEYS *", "EVAL_RO return(redis.call('get',KEYS[1])) 1 key"] {
+        assert!(replica.client().run(read).is_error("LOADING"), "{read}");
+    }
     let Some(Value::Array(listed)) = ask(sentinel_port, "SENTINEL REPLICAS mymaster") else { panic!("no list") };
     let is_down =
         |fields: &Value| matches!(fields, Value::Array(all) if all.iter().any(|one| one.text().contains("s_down")));

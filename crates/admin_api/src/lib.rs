@@ -58,6 +58,8 @@ pub enum Question {
     Set(SetRequest),
     /// The receiver becomes the leader of its shard.
     Lead,
+    /// The receiver becomes the leader of the shard with this id, of which it has a hidden replica.
+    LeadShard(String),
     /// The receiver restarts.
     Restart,
     /// The receiver replaces its replicas that differ. The answer lists the files that keep their data.
@@ -66,6 +68,13 @@ pub enum Question {
     Check(CheckRequest),
     /// The receiver leads a replicated server, and removes the node with this id. The answer says whether it is gone.
     RemoveServer(String),
+    /// The receiver no longer looks for a member that its recovery has removed. The answer says whether it did so far.
+    ForgetFormerMember {
+        /// The member's address for clients.
+        address: String,
+        /// Nothing is changed.
+        dry_run: bool,
+    },
     /// The receiver checks that it could restart.
     CheckRestart,
     /// The receiver continues without the other servers of its shard.

@@ -52,10 +52,8 @@ pub fn request_check(node: &ControlPlane, replica: &Replica, after: u64) -> Resu
 /// On the leader: whether several running followers differ from it, and none agrees. No further node gets a copy then:
 /// that copy would outvote the followers in the next check, or replace one of them.
 pub(crate) fn is_outvoted(replica: &Replica) -> bool {
-    let record =
-        replica.shard.checks.record().filter(|record| replica.group().is_some_and(|own| own.id() == record.group));
-    let differing = record.iter().flat_map(|record| &record.differing);
-    differing.filter(|(follower, is_fenced)| !is_fenced && replica.hears(*follower)).count() > 1
+    let Some((record, group)) = replica.shard.checks.record().zip(replica.group()) else { return false };
+    record.disputing(group.id()).filter(|follower| replica.hears(*follower)).count() > 1
 }
 
 /// On the leader: whether the last check may blame the wrong replicas. It has only told who differs from its leader,

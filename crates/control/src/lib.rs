@@ -129,7 +129,7 @@ pub use single_shard::second_master::{
     ignore_other_master, local_member_ports, may_have_lost_directory, notify_second_master, recent_rival,
     record_expected, record_sought,
 };
-pub use single_shard::sought::{SoughtServer, sought_servers};
+pub use single_shard::sought::{SoughtServer, forget_former_member, sought_servers};
 pub use single_shard::state::{OpenPort, PeerAccess};
 pub use single_shard::voter_set::{chooses_voters, lost_last_replica, remove_server, until_voters_are_odd};
 pub use sole_voter::{LocalReplica, LocalReplicas, StoredCluster};

@@ -19,6 +19,8 @@ use crate::single_shard::initial_members::InitialMembers;
 /// A marker for `ManifestEntry::since`, which holds a topology version only in a cluster. It means that no other node
 /// has joined this sole voter yet.
 const ALONE: u64 = u64::MAX;
+/// The marker that follows [`ALONE`] for as long as [`former_members`] lists an address.
+const REGROWN: u64 = u64::MAX - 1;
 
 /// A replica of a shard, as listed in a node's manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,13 +116,35 @@ pub(crate) fn others(node: &ControlPlane, listed: Option<&InitialMembers>) -> Ve
     listed.map_or_else(Vec::new, InitialMembers::others)
 }
 
-/// Clears the `ALONE` mark once the group has other voters. From then on those voters can detect an older copy of the
-/// directory.
+/// The peer addresses of the members that a recovery on this node has removed, and that have not joined again.
+pub(crate) fn former_members(node: &ControlPlane) -> Vec<String> {
+    let manifest = node.local.manifest();
+    let was_recovered = manifest.shards.iter().any(|held| matches!(held.since, ALONE | REGROWN));
+    manifest.peering.filter(|_| was_recovered).map_or_else(Vec::new, |peering| peering.join_addresses)
+}
+
+/// Removes an address from the [`former_members`].
+pub(crate) fn forget_former_member(node: &ControlPlane, peer_address: &str) -> io::Result<()> {
+    node.local.change_manifest(|manifest| {
+        let Some(peering) = &mut manifest.peering else { return };
+        peering.join_addresses.retain(|former| former != peer_address);
+        if peering.join_addresses.is_empty() {
+            manifest.shards.iter_mut().filter(|held| held.since == REGROWN).for_each(|held| held.since = 0);
+        }
+    })
+}
+
+/// Records who has joined. Once the group has other voters, those can detect an older copy of the directory.
 pub(crate) fn follow(node: &ControlPlane, status: &Status) -> io::Result<()> {
+    let is_member = |at: &str| status.voters.values().chain(status.learners.values()).any(|one| one.peer_address == at);
+    for returned in former_members(node).iter().filter(|at| is_member(at)) {
+        forget_former_member(node, returned)?;
+    }
     if status.voters.len() < 2 || !is_alone(node) {
         return Ok(());
     }
-    node.local.change_manifest(|manifest| manifest.shards.iter_mut().for_each(|held| held.since = 0))
+    let since = if former_members(node).is_empty() { 0 } else { REGROWN };
+    node.local.change_manifest(|manifest| manifest.shards.iter_mut().for_each(|held| held.since = since))
 }
 
 #[cfg(test)]

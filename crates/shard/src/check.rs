@@ -10,7 +10,8 @@
 //!
 //! Clients have seen the leader's data, so the leader is the reference, and a majority repairs nothing. A follower that
 //! differs is *fenced*: it votes and stores the log, but serves no client. Nobody is fenced unless the leader's data has
-//! more independent copies than any other ([`Origin`]), because a false alarm must not cause an outage.
+//! more independent copies than any other ([`Origin`]), because a false alarm must not cause an outage. For the same
+//! count, a follower that differs takes over by itself only if its data has the most ([`Dissent`]).
 
 pub(crate) mod digest;
 pub(crate) mod record;
@@ -24,7 +25,7 @@ use raft::{GroupId, LogId, LogStore, ReplicaId};
 use tokio::sync::Notify;
 
 use digest::{Digests, KeyDigest};
-use record::CheckRecord;
+use record::{CheckRecord, Dissent};
 
 /// What the leader asks a member about a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,26 +138,22 @@ impl Checks {
         self.is_disputed.load(Relaxed)
     }
 
-    /// Whether the last check has found that a member of this replica's group differs.
-    pub fn has_found_differing(&self, member: ReplicaId) -> bool {
-        self.verdict_on(member).is_some()
+    /// Whether this replica differs, and only an operator may make it serve as the leader.
+    pub fn is_unconfirmed(&self) -> bool {
+        self.is_suspect() && self.own_dissent(self.record.lock().as_ref()) == Some(Dissent::Unconfirmed)
     }
 
-    /// Whether the last check has fenced a member of this replica's group.
-    pub fn has_fenced(&self, member: ReplicaId) -> bool {
-        self.verdict_on(member) == Some(true)
-    }
-
-    fn verdict_on(&self, member: ReplicaId) -> Option<bool> {
+    /// `None` unless the last check has found that this member of the replica's group differs.
+    pub fn dissent_of(&self, member: ReplicaId) -> Option<Dissent> {
         let (group, _) = self.local.get()?;
-        self.record.lock().as_ref()?.is_fenced(*group, member)
+        self.record.lock().as_ref()?.dissent_of(*group, member)
     }
 
     /// Whether the leader has found that this replica differs, or the replica itself has when it replayed its log.
     pub fn differs(&self) -> bool {
         let Some(record) = self.record() else { return false };
         let own = self.with_run(record.id, |run| run.digests.as_ref().map(Digests::total)).flatten();
-        self.verdict(Some(&record)).is_some()
+        self.own_dissent(Some(&record)).is_some()
             || own.is_some_and(|own| record.version == digest::VERSION && own != record.digest)
     }
 
@@ -247,19 +244,18 @@ impl Checks {
     }
 
     fn publish(&self, record: &Option<CheckRecord>) {
-        let verdict = self.verdict(record.as_ref());
-        self.is_fenced.store(verdict == Some(true), Relaxed);
-        self.is_suspect.store(verdict.is_some(), Relaxed);
-        let of_group = record.iter().filter(|record| self.local.get().is_some_and(|(group, _)| *group == record.group));
-        let is_open = of_group.flat_map(|record| &record.differing).any(|(_, is_fenced)| !is_fenced);
+        let dissent = self.own_dissent(record.as_ref());
+        self.is_fenced.store(dissent == Some(Dissent::Fenced), Relaxed);
+        self.is_suspect.store(dissent.is_some(), Relaxed);
+        let local = record.as_ref().zip(self.local.get());
+        let is_open = local.is_some_and(|(record, (group, _))| record.disputing(*group).next().is_some());
         let is_held = self.held_id.get().is_some_and(|id| record.as_ref().is_none_or(|record| record.id < *id));
         self.is_disputed.store(is_open || is_held, Relaxed);
     }
 
-    /// If the check has found that this replica differs: whether it is fenced.
-    fn verdict(&self, record: Option<&CheckRecord>) -> Option<bool> {
+    fn own_dissent(&self, record: Option<&CheckRecord>) -> Option<Dissent> {
         let (group, replica) = self.local.get()?;
-        record?.is_fenced(*group, *replica)
+        record?.dissent_of(*group, *replica)
     }
 
     /// Ends the work on any earlier check. The id 0 begins no new one.

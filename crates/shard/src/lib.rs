@@ -67,7 +67,7 @@ pub use changes::packed::{Notification, renumber_writers, unpack_keys};
 pub use changes::stream::{StreamBatch, StreamCursor, StreamKind};
 pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, KeyStep, Report, gate, missed_events};
 pub use check::digest::{KEY_BUCKETS, KeyDigest, OTHER_BUCKETS, PendingDigest, StateDigest, VERSION as DIGEST_VERSION};
-pub use check::record::CheckRecord;
+pub use check::record::{CheckRecord, Dissent};
 pub use check::{CheckProgress, CheckQuery, CheckReply, Checks};
 pub use commands::{ModuleTable, tolerate_panic};
 pub use crash_marker::CrashMarker;

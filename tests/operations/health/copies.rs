@@ -107,6 +107,53 @@ fn a_disputed_replica_answers_no_linearizable_read_and_gets_no_master_by_its_zon
 }
 
 #[test]
+fn a_copy_that_nothing_confirms_takes_over_only_if_an_operator_names_it() {
+    let (mut trio, admin) = trio();
+    let leader = trio.leader();
+    let others = trio.others(leader);
+    assert_eq!(trio.nodes[leader].client().run("SET order paid"), Value::ok());
+    for at in &others {
+        assert_eq!(trio.nodes[*at].client().run(&format!("DEBUG SET-LOCAL order-{at} open")), Value::ok());
+    }
+    admin.says("check", 5, "order");
+    admin.says(&format!("failover --from {}", address(trio.nodes[leader].port)), 1, "if its data is right");
+    let survivors = Admin::of(others.iter().map(|at| &trio.nodes[*at]));
+
+    trio.nodes[leader].process().signal(Signal::STOP);
+    survivors.await_status(6, "so start that master");
+    for at in &others {
+        assert!(trio.nodes[*at].client().run("SET late 1").is_error(""));
+    }
+    trio.nodes[leader].process().signal(Signal::CONT);
+    assert_eq!(trio.write_somewhere(&[0, 1, 2], &[b"SET", b"late", b"2"]).0, leader);
+    assert_eq!(trio.nodes[leader].client().run("GET order").text(), "paid");
+
+    trio.nodes[leader].kill();
+    survivors.await_status(6, "so start that master");
+    let name = address(trio.nodes[others[1]].port);
+    wait_for("a failover", || (survivors.run(&format!("failover --to {name}")).0 == 0).then_some(()));
+    assert_eq!(trio.write_somewhere(&others, &[b"SET", b"late", b"3"]).0, others[1]);
+}
+
+#[test]
+fn an_operator_can_name_a_hidden_copy_that_nothing_confirms() {
+    let nodes = Nodes::create_with(3, 0, &["admin-port FREE-PORT", "enable-debug-command yes"]);
+    let admin = Admin::of(&nodes.list);
+    admin.await_well();
+    let odd = nodes.master_of(0, "order");
+    let [right, wrong] = [1, 2].map(|step| (odd + step) % 3);
+    for line in ["SET order paid", "DEBUG SET-LOCAL order open"] {
+        assert_eq!(nodes.client(odd).run(line), Value::ok());
+    }
+    assert_eq!(nodes.client(wrong).run("DEBUG SET-LOCAL {order}x lost"), Value::ok());
+    admin.says("check", 5, "order");
+    admin.does(&format!("failover --to {}", address(nodes.list[right].port)));
+    admin.await_status(5, &format!("{} has a copy of", address(nodes.list[odd].port)));
+    let read = || nodes.ask(right, "GET order").filter(|reply| !reply.is_error(""));
+    assert_eq!(wait_for("the new master", read).text(), "paid");
+}
+
+#[test]
 fn a_recovery_warns_of_a_master_that_its_replicas_contradict() {
     let (mut trio, admin) = trio();
     let leader = trio.leader();
@@ -220,7 +267,7 @@ fn a_master_that_differed_from_all_does_not_lead_again_after_a_restart() {
     snapshot(&nodes.list[odd]);
     admin.says("check", 5, "order");
     let suspect = address(nodes.list[odd].port);
-    admin.says(&format!("failover {suspect}"), 1, "stop it, so that a hidden replica takes over");
+    admin.says(&format!("failover {suspect}"), 1, "name a node with the right copy");
     admin.says(&format!("join {} --replica-of {suspect}", address(free_port())), 1, "No data is copied");
     nodes.list[odd].kill();
     let read = |nodes: &Nodes| (0..3).find_map(|at| nodes.ask(at, "GET order").filter(|reply| !reply.is_error("")));

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use raft::{Clock, Group, Member, ReplicaId};
 use shard::{
-    CheckProgress, CheckQuery, CheckRecord, CheckReply, DIGEST_VERSION, KEY_BUCKETS, KeyDigest, OTHER_BUCKETS, Replica,
+    CheckProgress, CheckQuery, CheckRecord, CheckReply, DIGEST_VERSION, Dissent, KEY_BUCKETS, KeyDigest, OTHER_BUCKETS,
+    Replica,
 };
 use tokio::time::{Instant, sleep};
 
@@ -106,8 +107,8 @@ impl Comparison<'_> {
         }
         let before = self.replica.shard.checks.record();
         let had_witnesses = before.as_ref().is_some_and(|before| before.is_complete || before.differing.len() > 1);
-        let prevails = prevails(digest, &copies);
-        let before = |id| before.as_ref()?.is_fenced(self.group.id(), id);
+        let prevails = |digest| prevails(digest, &copies);
+        let before = |id| before.as_ref()?.dissent_of(self.group.id(), id);
         let record = CheckRecord {
             group: self.group.id(),
             id: self.id,
@@ -227,7 +228,7 @@ fn prevails(digest: u64, copies: &[(u64, Option<ReplicaId>)]) -> bool {
     known_count(digest) > counts.fold(1, usize::max)
 }
 
-/// Lists the followers that differ from the leader, each with whether it is fenced. A follower without a digest keeps
+/// Lists the followers that differ from the leader. A follower without a digest keeps
 /// the state that it had `before`, and so does one that no other follower can testify against now.
 ///
 /// If the check before has blamed today's leader, or a follower that agrees with it, its reference differs from this leader. So a follower that it has
@@ -239,42 +240,46 @@ fn differing(
     (leader, of_leader): (ReplicaId, u64),
     followers: &[(ReplicaId, Option<u64>)],
     had_witnesses: bool,
-    prevails: bool,
-    before: impl Fn(ReplicaId) -> Option<bool>,
-) -> Vec<(ReplicaId, bool)> {
-    let blamed = || followers.iter().filter(|(replica, _)| before(*replica) == Some(false));
+    prevails: impl Fn(u64) -> bool,
+    before: impl Fn(ReplicaId) -> Option<Dissent>,
+) -> Vec<(ReplicaId, Dissent)> {
+    let blamed = || followers.iter().filter(|(replica, _)| before(*replica).is_some_and(|was| was != Dissent::Fenced));
     let has_sided_with_blamed = before(leader).is_some() || blamed().any(|(_, digest)| *digest == Some(of_leader));
     let is_disputed = had_witnesses && !has_sided_with_blamed && blamed().next().is_some();
-    let is_confirmed = prevails && !is_disputed;
-    let state = |(replica, digest): &(ReplicaId, Option<u64>)| match digest {
-        None => Some((*replica, before(*replica).or_else(|| has_sided_with_blamed.then_some(is_confirmed))?)),
-        Some(digest) => (*digest != of_leader).then(|| (*replica, is_confirmed || before(*replica) == Some(true))),
+    let is_leader_confirmed = prevails(of_leader) && !is_disputed;
+    let found = |replica, digest: Option<u64>| match digest {
+        _ if is_leader_confirmed || before(replica) == Some(Dissent::Fenced) => Dissent::Fenced,
+        Some(digest) if prevails(digest) => Dissent::Confirmed,
+        _ => Dissent::Unconfirmed,
+    };
+    let state = |&(replica, digest): &(ReplicaId, Option<u64>)| match digest {
+        None => Some((replica, before(replica).or_else(|| has_sided_with_blamed.then(|| found(replica, None)))?)),
+        Some(own) => (own != of_leader).then(|| (replica, found(replica, digest))),
     };
     followers.iter().filter_map(state).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use Dissent::{Confirmed, Fenced, Unconfirmed};
+
     use super::*;
 
     #[test]
     fn a_follower_is_fenced_only_if_another_one_agrees_with_the_leader() {
         let (one, two) = (ReplicaId(1), ReplicaId(2));
-        let found = |first, second, before: Option<bool>| {
-            differing(
-                (ReplicaId(0), 7),
-                &[(one, first), (two, second)],
-                false,
-                [first, second].contains(&Some(7)),
-                |replica| before.filter(|_| replica == two),
-            )
+        let found = |first, second, before: Option<Dissent>| {
+            let prevails = |of| [Some(7), first, second].iter().filter(|digest| **digest == Some(of)).count() > 1;
+            let before = |replica| before.filter(|_| replica == two);
+            differing((ReplicaId(0), 7), &[(one, first), (two, second)], false, prevails, before)
         };
-        assert_eq!(found(Some(7), Some(8), None), [(two, true)]);
-        assert_eq!(found(Some(8), Some(8), None), [(one, false), (two, false)]);
-        assert_eq!(found(None, Some(8), None), [(two, false)]);
-        assert_eq!(found(None, Some(8), Some(true)), [(two, true)]);
-        assert_eq!(found(Some(7), None, Some(true)), [(two, true)]);
-        assert_eq!(found(Some(7), Some(7), Some(true)), []);
+        assert_eq!(found(Some(7), Some(8), None), [(two, Fenced)]);
+        assert_eq!(found(Some(8), Some(8), None), [(one, Confirmed), (two, Confirmed)]);
+        assert_eq!(found(Some(8), Some(9), None), [(one, Unconfirmed), (two, Unconfirmed)]);
+        assert_eq!(found(None, Some(8), None), [(two, Unconfirmed)]);
+        assert_eq!(found(None, Some(8), Some(Fenced)), [(two, Fenced)]);
+        assert_eq!(found(Some(7), None, Some(Fenced)), [(two, Fenced)]);
+        assert_eq!(found(Some(7), Some(7), Some(Fenced)), []);
     }
 
     #[test]
@@ -290,22 +295,30 @@ mod tests {
     fn a_new_copy_of_a_disputed_leader_fences_nobody() {
         let [leader, old, new] = [0, 1, 2].map(ReplicaId);
         let found = |had_witnesses| {
-            differing((leader, 7), &[(old, Some(8)), (new, Some(7))], had_witnesses, true, |id| {
-                (id == old).then_some(false)
-            })
+            differing(
+                (leader, 7),
+                &[(old, Some(8)), (new, Some(7))],
+                had_witnesses,
+                |of| of == 7,
+                |id| (id == old).then_some(Confirmed),
+            )
         };
-        assert_eq!([found(true), found(false)], [[(old, false)], [(old, true)]]);
+        assert_eq!([found(true), found(false)], [[(old, Unconfirmed)], [(old, Fenced)]]);
     }
 
     #[test]
     fn an_absent_master_that_differed_from_all_others_is_fenced() {
         let [leader, follower, former] = [0, 1, 2].map(ReplicaId);
         let found = |digest| {
-            differing((leader, 7), &[(follower, digest), (former, None)], true, digest.is_some(), |replica| {
-                (replica != former).then_some(false)
-            })
+            differing(
+                (leader, 7),
+                &[(follower, digest), (former, None)],
+                true,
+                |of| digest == Some(of),
+                |replica| (replica != former).then_some(Confirmed),
+            )
         };
-        assert_eq!(found(Some(7)), [(former, true)]);
-        assert_eq!(found(None), [(follower, false), (former, false)]);
+        assert_eq!(found(Some(7)), [(former, Fenced)]);
+        assert_eq!(found(None), [(follower, Confirmed), (former, Unconfirmed)]);
     }
 }

@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft::{Clock as _, Group, GroupId, Member, ReplicaId};
+use raft::{Group, GroupId, Member, ReplicaId};
 use shard::Replica;
 use tokio::time::Instant;
 
-use super::promotion::is_voting_candidate;
+use super::promotion::{is_held_up, is_voting_candidate};
 use super::successor::choose_successor;
 use crate::control_plane::ControlPlane;
 use crate::peer::addresses::PeerTransport;
@@ -20,8 +20,6 @@ use crate::peer::request::ask_each;
 
 /// How long a voter must have been ready before the first transfer.
 const READY_FOR: Duration = Duration::from_secs(10);
-/// A replica whose apply is held up for longer, as by a slow read, could not serve as the leader.
-const BUSY_NS_MAX: u64 = 500_000_000;
 /// That time doubles at most this often, to about ten minutes.
 const DOUBLINGS_MAX: u32 = 6;
 /// After this time without a transfer, [`READY_FOR`] applies again.
@@ -96,8 +94,7 @@ pub(super) fn preferred_groups(node: &ControlPlane) -> Vec<GroupId> {
     if !is_inside(node) || node.check_clock() {
         return Vec::new();
     }
-    let now_ns = node.clock.monotonic_ns();
-    let is_ready = |replica: &Replica| replica.is_fit_to_lead() && replica.shard.busy_ns(now_ns) < BUSY_NS_MAX;
+    let is_ready = |replica: &Replica| replica.is_fit_to_lead() && !is_held_up(node, replica);
     let ready = node.replicas().into_iter().filter(|replica| is_ready(replica));
     ready.filter_map(|replica| replica.group().map(Group::id)).collect()
 }
@@ -117,7 +114,7 @@ async fn ready_voters(
         voter.node != node.id()
             && status.caught_up.contains(&voter.replica)
             && replica.hears(voter.replica)
-            && !replica.shard.checks.has_found_differing(voter.replica)
+            && replica.shard.checks.dissent_of(voter.replica).is_none()
             && node.is_visible(group, voter)
             && is_voting_candidate(node, replica, &status, voter)
     };

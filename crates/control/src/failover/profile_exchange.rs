@@ -144,10 +144,11 @@ impl ControlPlane {
         since_ns.map_or(0, |since_ns| self.clock.monotonic_ns().saturating_sub(since_ns) / 1_000_000)
     }
 
-    /// Outside of a cluster: whether `leader` serves clients in `term`, or is about to. A leader with priority 0 serves
-    /// only if its profile names that term.
+    /// Outside of a cluster: whether `leader` serves clients in `term`, or is about to. A leader that is not promotable
+    /// serves only if its profile names that term.
     pub fn may_serve_in(&self, leader: &Member, term: u64) -> bool {
-        self.priority(leader.node) > 0 || self.profile(leader.node).serving_term == term
+        let is_confirmed = self.home().shard.checks.dissent_of(leader.replica) != Some(shard::Dissent::Unconfirmed);
+        self.priority(leader.node) > 0 && is_confirmed || self.profile(leader.node).serving_term == term
     }
 
     /// Where clients reach a member of the node's only group.

@@ -4,7 +4,7 @@
 //! Elections ignore priorities, because a voter with priority 0 may hold the only complete log. If such a voter wins,
 //! it is an **interim leader**. An interim leader replicates its log and changes members, but clients do not see it as
 //! the leader. It transfers its leadership as soon as another voter can take over. So does a voter that a check has
-//! fenced. A voter that differs from two others does so too, unless an operator has promoted it.
+//! fenced. A voter that differs without being confirmed by another copy does so too, unless an operator has promoted it.
 //!
 //! A leader with priority 0 does serve clients if
 //! - an operator has promoted it (`REPLICAOF NO ONE`, `FAILOVER TO`, `CLUSTER FAILOVER`);
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft::{Clock, Group, GroupId, Member, NodeId, ReplicaId, Status};
-use shard::Replica;
+use shard::{Dissent, Replica};
 use topology::{ShardId, Standing};
 
 use crate::cluster::Cluster;
@@ -34,6 +34,8 @@ use crate::single_shard::voter_set;
 pub(crate) const PROMOTION_FORMAT: u8 = 3;
 /// How often an interim leader checks whether it may serve, or can transfer its leadership.
 pub(crate) const CHECK_EVERY: Duration = Duration::from_millis(100);
+/// A replica whose apply is held up for longer, as by a slow read, could not serve as the leader.
+const HELD_UP_NS_MAX: u64 = 500_000_000;
 
 /// Decides whether this node serves clients, given the new `status` of a replica's group. Returns true if the node
 /// is an interim leader, which does not serve them.
@@ -46,40 +48,39 @@ pub(crate) fn decide_on_serving(node: &ControlPlane, replica: &Replica, status: 
         }
         return false;
     }
-    // A new leader may learn that it is fenced only when it applies the entries before its term.
+    // A new leader may learn that it differs only when it applies the entries before its term.
     let is_fenced = replica.shard.checks.is_fenced() && status.voters.len() > 1;
-    if node.failover.promotions.leadership(group) == Some(Leadership::Serving) && (!is_fenced || replica.leads()) {
+    let is_unconfirmed = replica.shard.checks.is_unconfirmed();
+    let is_decided = match node.failover.promotions.leadership(group) {
+        Some(Leadership::Serving) => !is_fenced && !is_unconfirmed || replica.leads(),
+        Some(Leadership::Requested) => !is_fenced || replica.leads(),
+        Some(Leadership::Interim) | None => false,
+    };
+    if is_decided {
         return false;
     }
-    let is_promotable = || {
-        !has_undisputed_successor(node, replica, status)
-            && (priority_in(node, group, node.id()) > 0 || has_no_alternative(node, group, replica, status))
-    };
+    let has_priority = || priority_in(node, group, node.id()) > 0 || has_no_alternative(node, group, replica, status);
     let eligibility = match is_fenced {
         true => Eligibility::Never,
-        false if is_promotable() => Eligibility::Always,
+        false if !is_unconfirmed && has_priority() => Eligibility::Always,
         false => Eligibility::OnRequest,
     };
     node.failover.promotions.lead(group, eligibility, &node.clock) == Leadership::Interim
 }
 
-/// Whether `node` may serve clients as the leader of a shard, as far as this node knows.
+/// Whether `node` may serve clients as the leader of a shard without an operator's request, as far as this node knows.
 pub(crate) fn is_promotable(control: &ControlPlane, group: GroupId, node: NodeId) -> bool {
-    priority_in(control, group, node) > 0
-        || node == control.id() && control.failover.promotions.leadership(group) == Some(Leadership::Serving)
+    priority_in(control, group, node) > 0 && !is_unconfirmed(control, group, node)
+        || node == control.id() && control.failover.promotions.leadership(group).is_some_and(Leadership::serves)
 }
 
-/// On the leader: whether it differed in the last check while two or more voters agreed, and one of those can take
-/// over. Clients have seen their data.
-fn has_undisputed_successor(node: &ControlPlane, replica: &Replica, status: &Status) -> bool {
-    let differs = |voter: &&Member| replica.shard.checks.has_found_differing(voter.replica);
-    let (differing, agreeing): (Vec<&Member>, Vec<&Member>) = status.voters.values().partition(differs);
-    let can_lead = |voter: &&Member| {
-        is_voting_candidate(node, replica, status, voter)
-            && !replica.is_reported_unfit(voter.replica)
-            && (!status.ready || replica.hears(voter.replica))
-    };
-    differing.iter().any(|voter| voter.node == node.id()) && agreeing.len() > 1 && agreeing.iter().any(can_lead)
+/// Whether the last check has found that the copy on `node` differs, and no other copy confirms it.
+fn is_unconfirmed(control: &ControlPlane, group: GroupId, node: NodeId) -> bool {
+    control.replica_of(group).filter(|replica| replica.shard.checks.is_disputed()).is_some_and(|replica| {
+        let status = replica.status();
+        let mut members = status.voters.values().chain(status.learners.values()).filter(|member| member.node == node);
+        members.any(|member| replica.shard.checks.dissent_of(member.replica) == Some(Dissent::Unconfirmed))
+    })
 }
 
 /// On the leader: whether no other voter can ever serve, although no server of the shard is missing.
@@ -130,7 +131,7 @@ pub async fn prepare_promotion(node: &ControlPlane, to: ReplicaId, is_named: boo
 /// # Errors
 /// If the last check has fenced that member.
 pub fn refuse_fenced(replica: &Replica, to: ReplicaId) -> Result<(), NotDone> {
-    match replica.shard.checks.has_fenced(to) {
+    match replica.shard.checks.dissent_of(to) == Some(Dissent::Fenced) {
         true => Err("The replica differs from its master: replace its copy with cairn-admin resync".into()),
         false => Ok(()),
     }
@@ -166,7 +167,13 @@ pub(super) fn is_voting_candidate(node: &ControlPlane, replica: &Replica, status
         && node.cluster().is_none_or(stays)
 }
 
-/// Transfers a group's leadership away whenever this node is its interim leader. Ends when the group stops.
+/// Whether something that concerns only this replica keeps it from applying its log.
+pub(super) fn is_held_up(node: &ControlPlane, replica: &Replica) -> bool {
+    replica.shard.held_up_ns(node.clock.monotonic_ns()) >= HELD_UP_NS_MAX
+}
+
+/// Transfers a group's leadership away whenever this node is its interim leader, or was elected and is held up. Ends
+/// when the group stops.
 pub(crate) async fn leave_interim(node: Arc<ControlPlane>, replica: Arc<Replica>, group: Group) {
     let (mut observed, mut of_group) = (replica.watch_status(), group.status());
     loop {
@@ -176,7 +183,7 @@ pub(crate) async fn leave_interim(node: Arc<ControlPlane>, replica: Arc<Replica>
             _ = observed.wait_for(|status| status.leads() && !status.ready) => (),
         }
         let status = replica.status();
-        if node.is_interim_leader(group.id())
+        if (node.is_interim_leader(group.id()) || is_held_up(&node, &replica))
             && !status.is_joint()
             && let Some(to) =
                 choose_successor(&node, &replica, |member| is_voting_candidate(&node, &replica, &status, member))

@@ -12,7 +12,7 @@ use topology::{Mark, ShardId, Standing};
 use crate::control_plane::ControlPlane;
 use crate::failover::leader_zone;
 use crate::failover::profile::Candidacy;
-use crate::failover::promotion::request_promotion;
+use crate::failover::promotion::{is_promotable, request_promotion};
 use crate::not_done::NotDone;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::announced::{SENTINEL, Sentinels};
@@ -177,7 +177,7 @@ pub async fn replace_leader(node: &Arc<ControlPlane>, group: GroupId) -> Result<
             let is_fit = |member: &&raft::Member| {
                 status.leader.as_ref().is_some_and(|leader| leader.replica != member.replica)
                     && !member.is_vote_only
-                    && node.priority(member.node) > 0
+                    && is_promotable(node, group, member.node)
                     && node_answers(node, member)
             };
             let members = status.voters.values().chain(status.learners.values().filter(|_| node.is_peered()));
@@ -190,13 +190,12 @@ pub async fn replace_leader(node: &Arc<ControlPlane>, group: GroupId) -> Result<
     ask_for_transfer(node, group, leader, successor).await
 }
 
-/// Outside of a cluster: asks the leader to transfer leadership to this node.
+/// Asks the leader to transfer leadership to this replica. In a cluster, the replica must be a voter.
 ///
 /// # Errors
 /// The reason why this node cannot become the leader now.
-pub async fn take_leadership(node: &Arc<ControlPlane>) -> Result<(), NotDone> {
-    let home = node.home();
-    let (group, leader) = home.group().zip(home.status().leader).ok_or("No master is known: ask again")?;
+pub async fn take_leadership(node: &Arc<ControlPlane>, replica: &shard::Replica) -> Result<(), NotDone> {
+    let (group, leader) = replica.group().zip(replica.status().leader).ok_or("No master is known: ask again")?;
     request_promotion(node, group.id());
     if leader.node == node.id() {
         // This node is an interim leader, or not ready yet.
@@ -228,13 +227,12 @@ fn leader_and_successor(node: &ControlPlane, shard: ShardId) -> Option<(raft::Pe
     let cluster = node.cluster()?;
     let (topology, routes) = (cluster.topology()?, cluster.routes());
     let leader = routes.view()?.leader(shard)?.node;
-    let overlay = cluster.overlay.lock();
     let is_fit = |replica: &&topology::Replica| {
         !replica.hidden
             && (replica.is, replica.wanted) == (Standing::Voter, Standing::Voter)
             && replica.node != leader
-            && node.priority(NodeId(replica.node.0)) > 0
-            && overlay.mark_of(replica.node) == Mark::Live
+            && is_promotable(node, GroupId(shard.0), NodeId(replica.node.0))
+            && cluster.overlay.lock().mark_of(replica.node) == Mark::Live
     };
     let successor = topology.shard(shard)?.replicas.iter().find(is_fit)?;
     let address = crate::peer::addresses::peer(leader, &topology.node(leader)?.endpoint);

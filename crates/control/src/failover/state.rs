@@ -94,7 +94,15 @@ impl Profiles {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Leadership {
     Serving,
+    /// It serves because an operator has asked for that.
+    Requested,
     Interim,
+}
+
+impl Leadership {
+    pub(super) const fn serves(self) -> bool {
+        !matches!(self, Self::Interim)
+    }
 }
 
 /// When an elected replica may serve clients.
@@ -133,18 +141,18 @@ impl Promotions {
     pub(super) fn lead(&self, group: GroupId, eligibility: Eligibility, clock: &impl Clock) -> Leadership {
         let (mut state, now_ns) = (self.0.lock(), clock.monotonic_ns());
         let request = state.requested.take_if(|(of, _)| *of == group);
-        let serves = match eligibility {
-            Eligibility::Always => true,
-            Eligibility::OnRequest => request.is_some_and(|(_, until_ns)| now_ns < until_ns),
-            Eligibility::Never => false,
+        let leadership = match eligibility {
+            Eligibility::Never => Leadership::Interim,
+            _ if request.is_some_and(|(_, until_ns)| now_ns < until_ns) => Leadership::Requested,
+            Eligibility::Always => Leadership::Serving,
+            Eligibility::OnRequest => Leadership::Interim,
         };
-        let leadership = if serves { Leadership::Serving } else { Leadership::Interim };
         let before = state.led.insert(group, leadership);
-        if !serves && before.is_none() {
+        if !leadership.serves() && before.is_none() {
             tracing::warn!(
                 %group,
                 "this replica was elected, but replica-priority 0 or cluster-replica-no-failover keeps it from being promoted, \
-                 or it differs from the others: it waits for another voter. Unless it differs, REPLICAOF NO ONE or CLUSTER FAILOVER FORCE promotes it"
+                 or it differs from the others: it waits for another voter. `cairn-admin status` says how to promote it"
             );
         }
         leadership
@@ -153,7 +161,7 @@ impl Promotions {
     /// Records that this node no longer leads the group.
     pub(super) fn step_down(&self, group: GroupId) {
         let mut state = self.0.lock();
-        if state.led.remove(&group) == Some(Leadership::Serving) {
+        if state.led.remove(&group).is_some_and(Leadership::serves) {
             // The operator may have repeated the promotion request while it was carried out. Drop that request, so that
             // it does not apply to the next election.
             state.requested.take_if(|(of, _)| *of == group);

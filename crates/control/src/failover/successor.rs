@@ -25,7 +25,7 @@ pub fn choose_successor(node: &ControlPlane, replica: &Replica, suits: impl Fn(&
             is_behind,
             priority == 0,
             replica.is_reported_unfit(member.replica),
-            replica.shard.checks.has_found_differing(member.replica),
+            replica.shard.checks.dissent_of(member.replica).is_some(),
             is_hidden,
             priority,
             learns,

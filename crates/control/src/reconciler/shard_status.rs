@@ -129,7 +129,7 @@ fn demoted(reconciler: &Reconciler, shard: ShardId) -> Vec<NodeId> {
 fn with_other_data(node: &ControlPlane, replica: &Replica, status: &Status) -> Vec<NodeId> {
     let Some((record, group)) = replica.shard.checks.record().zip(replica.group()) else { return Vec::new() };
     let is_outdated = crate::check::is_outdated(node, replica, group.id());
-    let differs = |voter: &&raft::Member| is_outdated || record.is_fenced(group.id(), voter.replica).is_some();
+    let differs = |voter: &&raft::Member| is_outdated || record.dissent_of(group.id(), voter.replica).is_some();
     status.voters.values().filter(differs).map(|voter| NodeId(voter.node.0)).collect()
 }
 

@@ -115,7 +115,12 @@ pub async fn notify_second_master(node: &ControlPlane, server: &SoughtServer) ->
     let stored = || node.single_shard()?.stored_group.get().map(|stored| (stored.id, &stored.me));
     let own = home.group().map(|group| (group.id(), group.me())).or_else(stored);
     let Some(((group, me), transport)) = own.zip(node.transport()) else { return false };
-    let request = Request::SecondMaster { group, sender: own_address(node, me), leads: home.leads() };
+    // Only the recovered server knows its former members, so it speaks for its master.
+    let master = home.status().leader.filter(|leader| server.member.is_none() && !home.leads() && !leader.is_vote_only);
+    let request = match master {
+        Some(master) => Request::SecondMaster { group, sender: node.client_address(&master), leads: true },
+        None => Request::SecondMaster { group, sender: own_address(node, me), leads: home.leads() },
+    };
     let answer = ask(transport, peer, &request).await;
     let (has_answered, status) = (answer.is_some(), home.status());
     if has_answered && status.is_membership_committed {

@@ -1,6 +1,7 @@
 //! Lists the addresses at which a server looks for a second master (second_master.rs).
 
 use std::collections::BTreeSet;
+use std::io;
 
 use raft::{Member, NodeId};
 
@@ -65,17 +66,31 @@ fn silent_members(node: &ControlPlane) -> Vec<Member> {
     status.voters.values().chain(status.learners.values()).filter(is_silent).cloned().collect()
 }
 
-/// On a recovered server that is still the only voter: the servers that it has removed, and that have not joined again.
-/// One may have been recovered too, or may start empty.
+/// Stops looking for the former member with this client address. Returns false if there is none.
+///
+/// # Errors
+/// If the data directory cannot be written.
+pub fn forget_former_member(node: &ControlPlane, client_address: &str, dry_run: bool) -> io::Result<bool> {
+    let stored = sole_voter::former_members(node);
+    let is_meant =
+        |former: &SoughtServer| former.client_address == client_address && stored.contains(&former.peer_address);
+    match former_members(node).into_iter().find(is_meant) {
+        Some(former) if !dry_run => sole_voter::forget_former_member(node, &former.peer_address).map(|()| true),
+        found => Ok(found.is_some()),
+    }
+}
+
+/// On a recovered server: the servers that it has removed, and that have not joined again. One may have been recovered
+/// too, or may start empty. With `initial-members`, an empty server finds the group by itself.
 fn former_members(node: &ControlPlane) -> Vec<SoughtServer> {
     let home = node.home();
-    if node.single_shard().is_none() || !home.leads() || !sole_voter::is_alone(node) {
+    if node.single_shard().is_none() || !home.leads() && !home.is_in_touch() {
         return Vec::new();
     }
     let listed = InitialMembers::in_settings(&node.config.current(), node.process.member_index);
-    let listed = listed.into_iter().flat_map(|listed| listed.others()).map(|peer| peer.address);
-    let stored = node.local.manifest().peering.into_iter().flat_map(|peering| peering.join_addresses);
-    let mut addresses: BTreeSet<String> = listed.chain(stored).collect();
+    let listed = listed.filter(|_| sole_voter::is_alone(node)).into_iter().flat_map(|listed| listed.others());
+    let mut addresses: BTreeSet<String> =
+        listed.map(|peer| peer.address).chain(sole_voter::former_members(node)).collect();
     let status = home.status();
     addresses.retain(|at| status.voters.values().chain(status.learners.values()).all(|one| one.peer_address != *at));
     let former = |peer_address: String| {

@@ -9,6 +9,7 @@ use platform::tasks;
 use raft::Clock as _;
 use resp::ErrorLine;
 use serde::Serialize;
+use shard::Replica;
 
 use super::jobs::{JobSpec, Jobs, Launcher};
 use super::{CallResult, check, encode, history, keys, report, slot_owners};
@@ -81,7 +82,16 @@ async fn answer(node: &Arc<Service>, jobs: &Jobs, question: Question) -> Vec<u8>
         Question::Lead if control.cluster().is_some() => {
             encode(control::request_leadership(control, false).await.map_err(error_line))
         }
-        Question::Lead => encode(lead(node).await),
+        Question::Lead => encode(lead(node, &control.home()).await),
+        Question::LeadShard(id) => {
+            let is_meant = |replica: &Arc<Replica>| replica.group().is_some_and(|group| group.id().to_string() == id);
+            let replica = control.replicas().into_iter().find(is_meant).ok_or("ERR It has no replica of that shard");
+            encode(async { lead(node, &*replica?).await }.await)
+        }
+        Question::ForgetFormerMember { address, dry_run } => {
+            let forgotten = control::forget_former_member(control, &address, dry_run);
+            encode(forgotten.map_err(|why| ErrorLine::err(why.to_string())))
+        }
         Question::Restart => encode(restart(node, jobs, Restart::Upgraded)),
         Question::Resync => encode(resync(node, jobs).await),
         Question::Check(request) => encode_ok(check::of_led_shards(node, &request)),
@@ -150,11 +160,11 @@ async fn set(node: &Service, request: SetRequest) -> CallResult<()> {
     if request.save { node.config.rewrite_file().map_err(|why| ErrorLine::new(why.to_string())) } else { Ok(()) }
 }
 
-/// Outside of a cluster: makes this server the master, and waits until it takes writes.
-async fn lead(node: &Service) -> CallResult<()> {
+/// Makes this replica the leader, and waits until it takes writes.
+async fn lead(node: &Service, replica: &Replica) -> CallResult<()> {
     const SERVES_WITHIN: Duration = Duration::from_secs(3);
-    control::take_leadership(&node.control).await.map_err(error_line)?;
-    let mut status = node.control.home().watch_status();
+    control::take_leadership(&node.control, replica).await.map_err(error_line)?;
+    let mut status = replica.watch_status();
     match tokio::time::timeout(SERVES_WITHIN, status.wait_for(|status| status.leads() && status.ready)).await {
         Ok(Ok(_)) => Ok(()),
         _ => Err("ERR The new master takes no writes yet: see `cairn-admin status`".into()),

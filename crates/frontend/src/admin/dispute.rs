@@ -1,6 +1,6 @@
 //! Keeps the data of a master from spreading while all of its replicas differ from it.
 
-use admin_api::{Cluster, Shard};
+use admin_api::{Cluster, Node, Shard};
 use resp::ErrorLine;
 
 use super::CallResult;
@@ -19,4 +19,11 @@ pub(super) fn refuse_dispute(cluster: &Cluster) -> CallResult<()> {
             shard.name()
         )))
     })
+}
+
+/// A shard of which `node` has a hidden replica that differs from its master, and is not fenced.
+pub(super) fn hidden_dissent<'a>(cluster: &'a Cluster, node: &Node) -> Option<&'a Shard> {
+    let dissents = |copy: &admin_api::Replica| copy.node == node.id && copy.differs && !copy.is_impaired;
+    let mut others = cluster.shards.iter().filter(|shard| cluster.mode == "cluster" && shard.id != node.shard);
+    others.find(|shard| shard.replicas.iter().any(dissents))
 }

@@ -142,7 +142,7 @@ fn of_rival(node: &Service) -> Option<Problem> {
         ),
         (true, RivalRole::Superseded) => (
             format!("has superseded {address}, which has returned without the data"),
-            format!("{SAVE}. Then send {address} REPLICAOF with the address NODE"),
+            format!("{SAVE}. Then send {address} REPLICAOF with the address NODE. If it is meant to be another shard, run `cairn-admin remove {address}`, and send it REPLICAOF NO ONE"),
         ),
         (false, _) if node.control.home().is_in_touch() => return None,
         (false, _) => (
@@ -159,7 +159,7 @@ fn of_source(node: &Service) -> Option<Problem> {
     let source = node.replication.following.source()?;
     let address = &source.address;
     let found = match source.failure() {
-        Some(why) if node.awaits_first_copy() => {
+        Some(why) if node.control.home().shard.awaits_first_copy() => {
             let advice = format!(
                 "{why}; check the master, masteruser and masterauth. If another server is the master now, send NODE REPLICAOF with that address"
             );
@@ -169,14 +169,14 @@ fn of_source(node: &Service) -> Option<Problem> {
             let advice = format!(
                 "{why}; check the master, masteruser and masterauth, and repeat REPLICAOF after a halt. Or send REPLICAOF NO ONE"
             );
-            problem("member", format!("cannot replicate from {address}"), &advice)
+            problem("member", format!("cannot replicate from {address}, and takes no writes"), &advice)
         }
         None => {
             let advice = "send it REPLICAOF NO ONE once it is to take over";
             problem("member", format!("replicates from {address}, so clients cannot write"), advice)
         }
     };
-    Some(Problem { allows_restart: true, ..found })
+    Some(Problem { allows_restart: true, is_outage: source.failure().is_some(), ..found })
 }
 
 /// Such a script locks what it reads once a write has conflicted with it. No shard sees a stall, because none runs it.
@@ -303,7 +303,7 @@ fn of_replica(replica: &Arc<Replica>) -> Option<Problem> {
             ),
             (false, false) => (
                 "its master",
-                "`cairn-admin check` names the keys: compare them yourself, because the master may be wrong, and so is any new copy of it. If it is wrong: fail over, and the new master checks again. If the master is right: `cairn-admin resync NODE`",
+                "`cairn-admin check` names the keys: compare them yourself, because the master may be wrong, and so is any new copy of it. If it is wrong: `cairn-admin failover --to NODE`, and the new master checks again. If the master is right: `cairn-admin resync NODE`",
             ),
         };
         problem("damage", format!("has a copy of shard {shard} that differs from {reference}"), advice)

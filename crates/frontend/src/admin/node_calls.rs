@@ -6,7 +6,7 @@ use control::ConfigCommand;
 use resp::ErrorLine;
 use topology::{Change, Setting};
 
-use super::dispute::is_disputed;
+use super::dispute::{self, is_disputed};
 use super::jobs::JobSpec;
 use super::report::{REPLACE_AFTER, REPLICATION_FACTOR};
 use super::status::cluster_status;
@@ -31,6 +31,11 @@ async fn request_unless_dry_run(node: &Service, to: &Node, question: Question, d
 pub(crate) async fn failover(node: &Service, request: NodeRequest) -> CallResult {
     let cluster = cluster_status(node).await?;
     let named = cluster.node(&request.node).map_err(ErrorLine::err)?;
+    if let Some(shard) = dispute::hidden_dissent(&cluster, named).filter(|_| request.role == "master") {
+        let named = responsive_node(&cluster, &named.id)?;
+        request_unless_dry_run(node, named, Question::LeadShard(shard.id.clone()), request.dry_run).await?;
+        return Ok(step(format!("make {} the master of shard {}", named.address, short_id(&shard.id))));
+    }
     match &*request.role {
         "master" | "replica" if named.role == request.role && (named.answers || named.role == "replica") => {
             return changes::refuse_stale(&cluster).map(|()| Outcome::default());
@@ -52,13 +57,21 @@ pub(crate) async fn failover(node: &Service, request: NodeRequest) -> CallResult
             };
             let advice = match cluster.shards.iter().any(|shard| shard.leader == named.address && is_disputed(shard)) {
                 true if cluster.mode == "cluster" => {
-                    "if its data is wrong, stop it, so that a hidden replica takes over. Run `cairn-admin check`, and \
-                     then start it again"
+                    "if its data is wrong, name a node with the right copy: `cairn-admin failover --to NODE`"
                 }
                 _ => "add one with `cairn-admin join --replica-of`",
             };
             let none = || ErrorLine::err(format!("{} has no replica that answers: {advice}", named.address));
-            cluster.nodes.iter().filter(is_fit).min_by_key(|other| is_fenced(other)).ok_or_else(none)?
+            let is_doubtful = |node: &Node| copy_on(node).is_some_and(|copy| copy.differs && copy.is_unpromotable);
+            let others = cluster.nodes.iter().filter(is_fit);
+            let next = others.min_by_key(|other| (is_fenced(other), is_doubtful(other))).ok_or_else(none)?;
+            if is_doubtful(next) {
+                return Err(ErrorLine::err(format!(
+                    "{0} differs from its master: if its data is right, use `cairn-admin failover --to {0}`",
+                    next.address
+                )));
+            }
+            next
         }
     };
     if is_fenced(next) {

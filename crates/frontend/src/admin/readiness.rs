@@ -54,7 +54,7 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
         _ if !node.is_serving() && !awaited.is_empty() => &format!("waiting for the voters {}", awaited.join(" ")),
         _ if !node.control.is_loaded() && node.control.has_peers() => "loading data, or waiting for other nodes",
         _ if !node.is_serving() => "the data is being loaded",
-        _ if node.awaits_first_copy() => "this server has no data yet from the master that replicaof names",
+        _ if home.shard.awaits_first_copy() => "this server has no data yet from the master that replicaof names",
         _ if home.shard.checks.is_fenced() && !home.leads() => "this replica differs from its master",
         _ if node.control.cluster().is_none()
             && home.group().is_some_and(|group| node.control.is_interim_leader(group.id())) =>

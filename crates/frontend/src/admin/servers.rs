@@ -26,6 +26,15 @@ pub(super) async fn join(node: &Service, request: JoinRequest) -> CallResult {
 
 pub(super) async fn remove(node: &Service, request: NodeRequest) -> CallResult {
     let cluster = cluster_status(node).await?;
+    if cluster.node(&request.node).is_err() {
+        let question = Question::ForgetFormerMember { address: request.node.clone(), dry_run: request.dry_run };
+        for member in cluster.nodes.iter().filter(|member| member.answers) {
+            // A Sentinel's vote and an earlier version refuse the question. The name is then reported as unknown.
+            if matches!(request_node(node, member, &question).await, Ok(true)) {
+                return Ok(step(format!("forget {}, which a recovery has removed", request.node)));
+            }
+        }
+    }
     let leaving = stopped_node(&cluster, &request.node)?;
     let others = cluster.nodes.iter().filter(|other| other.answers).count();
     if others < 3 && !request.force {

@@ -19,6 +19,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
 const FOLLOWS_SOURCE: &str =
     "MASTERDOWN replica-reads is linearizable, but this server has not joined its master yet, or follows Redis";
+const NO_COPY: &str = "LOADING This server has no data yet from the master that replicaof names";
 
 /// A command that waits for a leader checks for one at least this often.
 const LEADERLESS_POLL_EVERY: Duration = Duration::from_millis(250);
@@ -60,6 +61,7 @@ impl Connection {
             ReadObstacle::Differs => self.deny_read(shard::DIFFERS),
             ReadObstacle::FollowsSource if self.session.proxy.is_for_follower() => self.session.proxy.stop_request(),
             ReadObstacle::FollowsSource => self.exchange.denied = Some(FOLLOWS_SOURCE),
+            ReadObstacle::NoCopy => self.deny_read(NO_COPY),
             // No write can be missing.
             ReadObstacle::NoReadPoint if self.has_no_shard() => self.exchange.barrier = Barrier::Confirmed,
             ReadObstacle::NoReadPoint => self.reach_read_point(false).await,

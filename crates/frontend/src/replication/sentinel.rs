@@ -171,7 +171,10 @@ impl Service {
         let others = status.voters.values().chain(status.learners.values()).filter(is_shown);
         let others = others.filter(|member| leader.as_ref().is_none_or(|leader| leader.replica != member.replica));
         let replica = |member: &raft::Member| Replica {
-            at: at(member, !control::node_answers(&self.control, member) || self.awaits_first_copy()),
+            at: at(
+                member,
+                !control::node_answers(&self.control, member) || self.control.home().shard.awaits_first_copy(),
+            ),
             follows: control::node_answers(&self.control, member),
             master: (master.host.clone(), master.port),
             offset: home.matched_index(member.node),

@@ -286,16 +286,6 @@ impl Service {
         }
     }
 
-    /// Whether the node has no data, and waits for its first copy of a source. It would answer reads with nil.
-    pub(crate) fn awaits_first_copy(&self) -> bool {
-        let shard = &self.control.home().shard;
-        let has_copy = || {
-            matches!(shard.import().map(|import| import.stage), Some(Stage::Following { .. } | Stage::Halted { .. }))
-        };
-        let is_empty = || shard.applied.summary().databases.iter().all(|counts| counts.keys == 0);
-        self.replication.following.source().is_some() && !has_copy() && is_empty()
-    }
-
     /// Whether the node replicates from another server (REPLICAOF).
     pub(crate) fn follows(&self) -> bool {
         self.replication.following.source().is_some() || self.logged_source().is_some()

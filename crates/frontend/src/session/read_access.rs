@@ -48,6 +48,8 @@ pub(crate) enum ReadObstacle {
     Differs,
     /// Stale reads are forbidden, and the shard follows a server of Redis or has yet to join its master's shard.
     FollowsSource,
+    /// The server is empty, because it has not got the data of its master yet.
+    NoCopy,
     /// This follower must not answer with stale data, or a later check may have fenced it.
     NoReadPoint,
     /// A leader may have lost its leadership, or a recent leader may lack writes that it has shown to clients.
@@ -119,6 +121,7 @@ impl<'a> ReadAccess<'a> {
         *self.right.get_or_insert_with(|| {
             ReadRight::Unconfirmed(match shard.role.serving_state() {
                 _ if forbids_stale && shard.follows_source() => ReadObstacle::FollowsSource,
+                _ if shard.awaits_first_copy() => ReadObstacle::NoCopy,
                 ServingState::Leading if confirmed || holds_lease() && !replica.may_trail_followers() => {
                     return ReadRight::Linearizable;
                 }

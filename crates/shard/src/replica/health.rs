@@ -45,7 +45,12 @@ impl Replica {
 
     /// Whether the replica would lead only to hand over, because it cannot write or its data differs.
     pub fn would_hand_over(&self) -> bool {
-        !self.can_serve() || self.shard.checks.is_fenced()
+        !self.can_serve() || self.has_doubtful_data()
+    }
+
+    /// Whether the replica differs from its master, and its data must reach neither clients nor other replicas.
+    pub fn has_doubtful_data(&self) -> bool {
+        self.shard.checks.is_fenced() || self.shard.checks.is_unconfirmed() && !self.leads()
     }
 
     /// On the leader: records the reports of the voters that have answered.

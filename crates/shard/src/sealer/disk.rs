@@ -104,7 +104,7 @@ impl FaultHandler {
     fn hand_over<H: ReplicaHost>(&self, node: &Arc<H>, replica: &Arc<Replica>, group: &Group) {
         let has_handed_over = &replica.shard.health.has_handed_over;
         let is_fenced = replica.shard.checks.is_fenced();
-        group.withhold_snapshot(is_fenced);
+        group.withhold_snapshot(replica.has_doubtful_data());
         if replica.can_serve() {
             has_handed_over.store(false, Ordering::Relaxed);
             return group.decline_leadership(is_fenced);

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 
 use super::Shard;
+use crate::import::{Import, Stage};
 
 /// The status of an import, readable without the data lock.
 #[derive(Default)]
@@ -33,6 +34,14 @@ impl Shard {
     pub fn follows_source(&self) -> bool {
         self.applied.import.has_source.load(Ordering::Relaxed)
             || self.applied.import.is_importing.load(Ordering::Relaxed)
+    }
+
+    /// Whether the shard has no data, and waits for its first copy of a source. It would answer reads with nil.
+    #[inline]
+    pub fn awaits_first_copy(&self) -> bool {
+        let is_empty = || self.applied.summary().key_count() == 0;
+        let has_copy = |import: Import| matches!(import.stage, Stage::Following { .. } | Stage::Halted { .. });
+        self.applied.import.has_source.load(Ordering::Relaxed) && is_empty() && !self.import().is_some_and(has_copy)
     }
 
     /// With `true`, starts to refuse writes, because the shard will replicate from an external server. With `false`,

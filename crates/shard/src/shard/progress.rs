@@ -87,9 +87,11 @@ impl Shard {
         }
     }
 
-    /// For how long apply has run, or waited to run, the same entry; 0 if it has nothing to do.
-    pub fn busy_ns(&self, now_ns: u64) -> u64 {
-        self.applied.progress.0.lock().map_or(0, |work| now_ns.saturating_sub(work.since_ns))
+    /// For how long apply has waited for a slow read, or has done other work than a command; 0 if it does neither. A slow
+    /// command delays all replicas alike, but this delay is the replica's own.
+    pub fn held_up_ns(&self, now_ns: u64) -> u64 {
+        let work = self.applied.progress.0.lock().filter(|work| work.command.is_none());
+        work.map_or(0, |work| now_ns.saturating_sub(work.since_ns))
     }
 
     /// Why this replica makes no progress; `None` if it does, or has nothing to do.

@@ -26,7 +26,7 @@ impl Need {
             Self::SuccessorIsFull => "clients could not connect there after a failover",
             Self::SuccessorLacksReplicas => "min-replicas-to-write there needs more replicas than a failover leaves",
             Self::AllReplicas => "min-replicas-to-write needs all of its replicas",
-            Self::NoSuccessor => "all of its replicas have priority 0 or cluster-replica-no-failover",
+            Self::NoSuccessor => "all of its replicas have priority 0 or cluster-replica-no-failover, or differ",
         }
     }
 }
@@ -68,6 +68,10 @@ pub(super) fn of_availability(node: &Service, replica: &Arc<Replica>) -> Option<
     let found = if node.control.is_interim_leader(group) && replica.is_in_touch() {
         let text = format!("has won the election of shard {}, but may not serve it", short_id(&id));
         let advice = match node.control.cluster() {
+            _ if replica.shard.checks.is_unconfirmed() => {
+                "its copy differs from its master's, so start that master. If it is lost or wrong, choose one of the \
+                 copies with `cairn-admin failover --to`"
+            }
             None => "start the other nodes; if they are lost, promote it with REPLICAOF NO ONE",
             Some(_) if Arc::ptr_eq(replica, &node.control.home()) => {
                 "start the other nodes; if they are lost, promote it with CLUSTER FAILOVER FORCE"

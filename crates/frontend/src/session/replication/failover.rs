@@ -19,7 +19,7 @@ use commands::{Args, CommandError};
 use platform::tasks;
 use raft::{Member, ReplicaId};
 use resp::{Arguments, ErrorLine, Reply};
-use shard::{Replica, ServingState};
+use shard::{Replica, ReplicaHost as _, ServingState};
 use tokio::time::Instant;
 
 use crate::replication::failover::AbortOutcome;
@@ -137,8 +137,8 @@ impl RunningFailover {
         let can_take_over = |member: &Member| {
             let is_selected = match self.target {
                 Some(target) => target == member.replica,
-                // Skip a vote-only member that runs in a Sentinel: it would give the leadership back.
-                None => !member.is_vote_only && control.priority(member.node) > 0,
+                // Skip the members that would give the leadership back.
+                None => self.home.group().is_some_and(|group| control.may_serve(group.id(), member)),
             };
             let can_vote = control::chooses_voters(control) || status.voters.contains_key(&member.replica);
             is_selected && can_vote && status.caught_up.contains(&member.replica)

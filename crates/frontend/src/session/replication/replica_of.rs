@@ -182,7 +182,7 @@ async fn become_master(node: &Service, replica: &Replica, may_leave: bool) -> Re
             return node.promote_to_master().await;
         }
         if !replica.leads()
-            && let Err(why) = control::take_leadership(control).await
+            && let Err(why) = control::take_leadership(control, &control.home()).await
         {
             refusal = error_line(why);
         }

@@ -88,13 +88,13 @@ pub(super) async fn warning_if_differs(
     while let Some(entries) = log.read().await? {
         record = entries.iter().rev().find_map(|entry| node::entry_check(&entry.bytes)).or(record);
     }
-    let Some(record) = record.filter(|record| record.group == replica.group) else { return Ok(None) };
+    let Some(record) = record else { return Ok(None) };
     let shard = super::short_id(&replica.group.to_string()).to_owned();
-    Ok(match record.is_fenced(replica.group, replica.replica) {
+    Ok(match record.dissent_of(replica.group, replica.replica) {
         Some(_) => Some(format!(
             "WARNING: the last check has found that this copy of shard {shard} DIFFERS from its master. Prefer another copy, or a backup"
         )),
-        None => record.differing.iter().any(|(_, is_fenced)| !is_fenced).then(|| {
+        None => record.disputing(replica.group).next().map(|_| {
             format!("WARNING: the last check has found that another copy of shard {shard} DIFFERS from this one, which may be the wrong one")
         }),
     })
