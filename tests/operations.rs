@@ -15,3 +15,4 @@ mod next_start;
 mod run_to_completion;
 mod slow_commands;
 mod startup;
+mod tiering;

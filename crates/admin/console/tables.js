@@ -62,7 +62,13 @@ export function drawNodes(cluster, nodes) {
     State: state,
     Version: ({ process }) => process?.version,
     Clients: ({ process }) => process && number(process.clients),
-    Memory: ({ process }) => process && size(process.memory_bytes),
+    Memory: ({ process }) => process && size(process.memory_bytes - process.cold_bytes),
+    ...(nodes.some(({ process }) => process?.cold_bytes) && {
+      Cold: ({ process }) => process && size(process.cold_bytes),
+      "Cold loads": ({ process }) =>
+        process?.cold_loads > 0 &&
+        `${number(process.cold_loads)} of ${number(Math.round(process.cold_load_microseconds / process.cold_loads))} µs`,
+    }),
     "Free disk": ({ process }) => process && size(process.disk_free_bytes),
     "": (node) =>
       node.answers && !node.is_draining && [

@@ -29,5 +29,5 @@ pub(crate) fn of_stream_add(arguments: Arguments<'_>) -> Cost {
 /// The length of the longest among the first and the last `count` elements of a list; 0 for any other key.
 pub fn list_end_bytes(keyspace: &Keyspace, context: &Context, key: &[u8], count: usize) -> usize {
     let Ok(Some(list)) = keyspace.read::<ListValue>(context, key) else { return 0 };
-    list.elements().take(count).chain(list.elements().rev().take(count)).map(<[u8]>::len).max().unwrap_or(0)
+    list.elements().take(count).chain(list.elements().rev().take(count)).map(|element| element.len()).max().unwrap_or(0)
 }

@@ -1,6 +1,6 @@
 //! Runs a command on the keyspace. These are the entry points for client calls, scripts and EXEC.
 
-use keyspace::{Context, DataError, Keyspace};
+use keyspace::{Context, DataError, Keyspace, Loading};
 use module_api::{Query, QueryHost};
 use resp::{Arguments, Reply};
 
@@ -8,7 +8,7 @@ use crate::args::Args;
 use crate::error::{CommandError, CommandResult};
 use crate::panics::catch_panic;
 use crate::reply_limit::reply_bytes_max;
-use crate::spec::{Handler, Reader, Spec, Writer};
+use crate::spec::{Flags, Handler, Reader, Spec, Writer};
 
 /// Runs a read command. Writes exactly one reply, which is the error if the command fails.
 ///
@@ -44,7 +44,7 @@ pub fn try_read(
     !is_over_limit
 }
 
-/// Like [`try_read`], with limits that keep the read within about a millisecond.
+/// Like [`try_read`], with limits that keep the read within about a millisecond. It waits for no cold value.
 pub fn try_brief_read(
     spec: &Spec,
     keyspace: &Keyspace,
@@ -56,7 +56,10 @@ pub fn try_brief_read(
     const BYTES_MAX: usize = 2 << 20;
     let steps_max = std::mem::replace(&mut context.steps_max, STEPS_MAX);
     let working_bytes_max = std::mem::replace(&mut context.working_bytes_max, BYTES_MAX);
+    let loading = if spec.flags.contains(Flags::FAST) { Loading::NeverWholeValues } else { Loading::Never };
+    let loading = std::mem::replace(&mut context.loading, loading);
     let is_done = try_read(spec, keyspace, arguments, context, reply);
+    context.loading = loading;
     context.steps_max = steps_max;
     context.working_bytes_max = working_bytes_max;
     is_done
@@ -108,7 +111,7 @@ fn call_reader(
 fn bounded(context: &Context, reply: &mut Reply, read: impl FnOnce(&mut Reply) -> CommandResult) -> CommandResult {
     let result = reply.bounded(reply_bytes_max(context), read);
     if context.is_cut_short.get() {
-        return Err(DataError::TooSlow.into());
+        return Err(context.check_memory().err().unwrap_or(DataError::TooSlow).into());
     }
     result.unwrap_or(Err(CommandError::ReplyTooLarge))
 }

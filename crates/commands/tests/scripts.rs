@@ -104,6 +104,48 @@ fn no_command_can_tell_that_a_value_is_cold() {
     assert!(store.load_count() > 10_000, "only {} values were loaded", store.load_count());
 }
 
+/// Of each two keys, one is spilled as a whole and one in chunks.
+#[test]
+fn random_commands_on_cold_queues_give_the_same_results() {
+    let store = rdb::SpillToMemory::default();
+    for seed in 0..8 {
+        let settings = Settings { list_packed_size: 3, stream_chunk_entries_max: 3, ..Settings::new([7, 11]) };
+        let (mut clients, mut random) = ([(); 2].map(|()| Client::new(settings)), keyspace::Random::new(seed));
+        for _ in 0..1500 {
+            let line = queue_command(&mut random);
+            let [resident, cold] = clients.each_mut().map(|client| {
+                let mut shown = String::new();
+                render(&client.call(&words(&line)), "", &mut shown);
+                (shown, client.keyspace.digest())
+            });
+            assert_eq!(resident, cold, "{line} with seed {seed}");
+            if random.below(3) == 0 {
+                clients[1].keyspace.spill_all(&store.spill());
+            }
+        }
+        clients[1].call(&words("DEL l0 l1 s0 s1"));
+        assert_eq!((clients[1].keyspace.allocated_bytes(), clients[1].keyspace.cold_bytes()), (0, 0));
+    }
+}
+
+fn queue_command(random: &mut keyspace::Random) -> String {
+    const LINES: &str = "RPUSH L V V V V V|LPUSH L V V V V V|LPOP L 4|RPOP L|LSET L N V|LINSERT L BEFORE V V|LREM L 2 V|\
+        LREM L -1 V|LTRIM L 4 -5|LRANGE L N -N|LINDEX L N|LPOS L V RANK -1|LMOVE L L LEFT RIGHT|COPY L L REPLACE|RENAME L L|\
+        DUMP L|XADD S * f V|XADD S * f V|XADD S * g V|XADD S MAXLEN ~ 40 0-* f V|XDEL S 0-N|XTRIM S MINID 0-N DELREF|\
+        XTRIM S MAXLEN 20 ACKED|XRANGE S 0-N + COUNT 9|XREVRANGE S + -|XGROUP CREATE S g 0|XACK S g 0-N|\
+        XREADGROUP GROUP g c COUNT 4 STREAMS S >|XAUTOCLAIM S g d 0 0 COUNT 3|XINFO STREAM S|COPY S S REPLACE|DUMP S";
+    let line = LINES.split('|').nth(random.below(LINES.split('|').count())).expect("it was counted");
+    let word = |word: &str| match word {
+        "L" => format!("l{}", random.below(2)),
+        "S" => format!("s{}", random.below(2)),
+        "V" => random.below(12).to_string().repeat(99),
+        "*" => "0-*".to_owned(),
+        "N" | "-N" | "0-N" => word.replace('N', &random.below(40).to_string()),
+        _ => word.to_owned(),
+    };
+    line.split(' ').map(word).collect::<Vec<_>>().join(" ")
+}
+
 #[test]
 fn commands_that_need_no_value_load_none() {
     let (store, mut client) = (rdb::SpillToMemory::default(), Client::new(Settings::new([7, 11])));
@@ -111,14 +153,15 @@ fn commands_that_need_no_value_load_none() {
     for (create, end) in [("SET k v", "SET k w"), ("RPUSH k v", "DEL k"), ("HSET k f v", "UNLINK k")] {
         client.call(&words("DEL k"));
         client.call(&words(create));
-        assert_eq!(client.keyspace.spill_all(&store), 1);
+        client.keyspace.spill_all(&store.spill());
+        assert!(client.keyspace.may_load(0, b"k"));
         for line in lines.into_iter().chain([end]) {
             client.call(&words(line));
             assert_eq!(store.load_count(), 0, "{line} after {create}");
         }
     }
     client.call(&words("SET k v"));
-    client.keyspace.spill_all(&store);
+    client.keyspace.spill_all(&store.spill());
     assert_eq!((client.call(&words("GET k")).as_bytes(), store.load_count()), (Some(&b"v"[..]), 1));
 }
 
@@ -293,7 +336,7 @@ fn run_with_cold_values(path: &Path, settings: Settings, store: &rdb::SpillToMem
                     let position = format!("{}:{line_number}", path.display());
                     failures.push(format!("{position}: {line}\n  resident {resident:.300?}\n  cold     {cold:.300?}"));
                 }
-                clients[1].keyspace.spill_all(store);
+                clients[1].keyspace.spill_all(&store.spill());
             }
         }
     }

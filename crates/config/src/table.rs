@@ -721,6 +721,7 @@ pub const PARAMS: &[Param] = &[
     ),
     eviction::SAMPLES,
     eviction::TENACITY,
+    eviction::RESIDENT,
     Param::new(
         "lfu-log-factor",
         DirectiveScope::Shard,

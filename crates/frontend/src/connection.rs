@@ -211,6 +211,7 @@ impl Connection {
                 Next::Busy => Box::pin(self.wait_for_data()).await,
                 Next::Locked(keys) => Box::pin(self.wait_to_read(*keys)).await,
                 Next::Formats => Box::pin(self.wait_for_formats()).await,
+                Next::Load(keys) => Box::pin(self.session.load_ahead(*keys)).await,
                 Next::Memory(bytes) => Box::pin(self.session.wait_for_memory(bytes)).await,
                 Next::Replica(replica) => {
                     self.await_replies().await;

@@ -69,7 +69,7 @@ impl ValueDigest {
         match value {
             Value::String(text, _) => self.add(b"SET", &[text]),
             Value::Collection(Collection::String(text)) => self.add(b"SET", &[&StringRef::Big(text).to_bytes()]),
-            Value::Collection(Collection::List(list)) => list.elements().for_each(|element| self.push(element)),
+            Value::Collection(Collection::List(list)) => list.elements().for_each(|element| self.push(&element)),
             Value::Collection(Collection::Set(set)) => set.iter().for_each(|member| self.add(b"SADD", &[&member])),
             Value::Collection(Collection::SortedSet(set)) => {
                 set.range(0..set.len())

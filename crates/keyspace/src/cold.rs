@@ -1,42 +1,119 @@
-//! Cold values: a key keeps its name, type, TTL and revision in memory, and its value moves to a [`SpillStore`].
+//! Cold values: a key keeps its name, type, TTL and revision in memory, and its value moves to a [`SpillStore`]. A long
+//! list or stream stays in memory, and only the chunks of its middle move (`cold/queue.rs`).
 //!
 //! Whether a value is cold is no replicated state, and no command can tell. There is one way back:
 //!
-//! * A read gets a value through `Found::content`. That loads a cold value, which then stays with its key until the
-//!   key is spilled again.
+//! * A read gets a value through `Found::content`. That loads a cold value, which stays in `cold/loaded.rs` until
+//!   [`Keyspace::keep_loaded`] makes it resident.
 //! * A change in place begins with [`Keyspace::warm`], which makes the value resident.
 //! * Replacing or removing a key, and reading or changing its TTL, load nothing.
+//! * An iterator over a list, a stream or a frozen view holds only what it is reading.
 //!
-//! Values of modules and hashes with field TTLs stay resident, because the keyspace indexes their content.
+//! Values of modules, indexed hashes and hashes with field TTLs stay resident, because indexes refer to their content.
+
+pub(crate) mod loaded;
+pub(crate) mod queue;
+mod sweep;
 
 use triomphe::Arc;
 
+pub use self::loaded::ColdKey;
+pub use self::sweep::{Spilled, Sweep};
+use crate::context::Context;
 use crate::keyspace::{Found, KeyLocation, Keyspace};
 use crate::layout::part::Stamp;
 use crate::layout::record::{Body, Record};
 use crate::layout::records::allocated_bytes;
-use crate::layout::stored::{ColdValue, Content, NewBody, SpilledValue, Stored};
+use crate::layout::stored::{ColdValue, Content, NewBody, Stored};
 use crate::settings::Settings;
 use crate::snapshot::frozen::FrozenKey;
-use crate::values::collection::Collection;
+use crate::values::collection::{Collection, Value, ValueType};
 
-/// Keeps values outside of the keyspace.
+/// Keeps bytes outside of the memory.
 pub trait SpillStore: Send + Sync {
-    /// Stores the value of a key. `None` if there is no room; the value then stays resident.
-    fn spill(&self, key: &FrozenKey<'_>, settings: &Settings) -> Option<Box<dyn SpilledValue>>;
+    /// Takes bytes without any I/O. `None` if there is no room; the value then stays resident.
+    fn write(&self, bytes: &[u8]) -> Option<Box<dyn SpilledBytes>>;
+
+    /// Moves what was written out of the memory. Returns false if that fails; the bytes stay readable.
+    fn flush(&self) -> bool {
+        true
+    }
+
+    /// Reclaims some of the room of dropped bytes. Returns whether there is more to do.
+    fn compact(&self) -> bool {
+        false
+    }
+
+    /// The store's size and its counters.
+    fn stats(&self) -> SpillStats {
+        SpillStats::default()
+    }
 }
 
-impl Found<'_> {
-    /// Whether spilling the key would take its value out of memory.
-    fn can_spill(self) -> bool {
-        match self.record.body {
-            Body::Inline { .. } | Body::PackedHash { .. } => true,
-            Body::OutOfLine { location, .. } => {
-                let value = self.part.value(location);
-                !matches!(value, Collection::Module(_)) && value.next_expiry_ms().is_none()
-            }
-            Body::Cold { location, .. } => self.part.cold_value(location).is_loaded(),
-        }
+/// The size of a [`SpillStore`], and what it has done since the start.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SpillStats {
+    /// The length of its file.
+    pub file_bytes: u64,
+    /// How many values and chunks were written.
+    pub write_count: u64,
+    /// How many were read.
+    pub read_count: u64,
+    /// How long those reads have taken.
+    pub read_ns: u64,
+}
+
+/// Bytes in a [`SpillStore`]. Dropping them frees their room.
+pub trait SpilledBytes: Send + Sync {
+    /// Returns the bytes. It must not return if it cannot, because an error reply on one replica would make the replicas
+    /// differ.
+    fn read(&self) -> Vec<u8>;
+
+    /// Like [`Self::read`], if the bytes that were written next to these are likely to be read soon.
+    fn read_in_sequence(&self) -> Vec<u8> {
+        self.read()
+    }
+
+    /// Announces a [`Self::read`].
+    fn read_ahead(&self) {}
+
+    /// Writes and flushes other bytes to the same store.
+    fn write_beside(&self, bytes: &[u8]) -> Option<Box<dyn SpilledBytes>>;
+}
+
+/// Where values are spilled, and how they are encoded.
+#[derive(Clone)]
+pub struct Spill {
+    /// Keeps the bytes.
+    pub store: std::sync::Arc<dyn SpillStore>,
+    /// Encodes a value with its encoding and its order of iteration.
+    pub encode: fn(&FrozenKey<'_>, &Settings) -> Vec<u8>,
+    /// Reverses `encode`.
+    pub decode: fn(&[u8]) -> Value,
+}
+
+/// What a read does when it meets a cold value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loading {
+    /// It loads the value.
+    Always,
+    /// It loads the value, or fails if all loaded values together would exceed [`Context::working_bytes_max`].
+    WithinMemory,
+    /// It is cut short, so that it can run again on a thread that may wait for the disk.
+    Never,
+    /// As `Never`, for a read that takes no elements of a list or stream.
+    NeverWholeValues,
+}
+
+impl<'a> Found<'a> {
+    /// The handle of the key's value, if the whole value is cold.
+    fn cold(self) -> Option<&'a Arc<ColdValue>> {
+        let Body::Cold { location, .. } = self.record.body else { return None };
+        Some(self.part.cold_value(location))
+    }
+
+    fn has_cold_chunks(self) -> bool {
+        self.record.location().is_some_and(|location| self.part.value(location).cold_chunks().is_any())
     }
 
     fn stamp(self) -> Stamp {
@@ -46,36 +123,72 @@ impl Found<'_> {
 }
 
 impl Keyspace {
-    /// Spills every value that can be spilled, also those of importing keys, and returns how many. It visits every key,
-    /// so it is for tests.
-    pub fn spill_all(&mut self, store: &dyn SpillStore) -> usize {
-        let importing_count = match self.importing_count() {
-            0 => 0,
-            _ => self.with_importing(|keyspace| keyspace.spill_databases(store)),
-        };
-        self.spill_databases(store) + importing_count
+    /// Whether values were ever spilled, or may be.
+    #[inline]
+    pub const fn is_tiered(&self) -> bool {
+        self.is_tiered
     }
 
-    fn spill_databases(&mut self, store: &dyn SpillStore) -> usize {
-        let mut keys: Vec<(usize, Box<[u8]>)> = Vec::new();
-        for (number, database) in self.databases.iter().enumerate() {
-            let spans = database.iter().flat_map(|database| database.spans());
-            for part in spans.flat_map(|(_, span)| span.parts_from(0)) {
-                let found = (0..part.len()).map(|index| Found { record: part.record(index), part });
-                keys.extend(found.filter(|found| found.can_spill()).map(|found| (number, found.record.key.into())));
-            }
+    /// The part of [`Self::allocated_bytes`] that is not in memory.
+    pub fn cold_bytes(&self) -> usize {
+        self.databases.iter().chain(&self.importing).flatten().map(|database| database.cold_bytes).sum()
+    }
+
+    /// The memory that keys and values take, with the cold values that reads have loaded.
+    pub fn resident_bytes(&self) -> usize {
+        self.allocated_bytes() - self.cold_bytes() + self.loaded.bytes()
+    }
+
+    /// Whether a command on this key may have to wait for the store.
+    pub fn may_load(&self, database: usize, key: &[u8]) -> bool {
+        let is_cold = |found: Found<'_>| found.cold().is_some() || found.has_cold_chunks();
+        self.is_tiered && self.find(self.location(database, key), key).is_some_and(is_cold)
+    }
+
+    /// Whether a read may go on to the value of a key. If not, its reply is void.
+    #[cold]
+    pub(crate) fn admits_read(&self, context: &Context, found: Found<'_>) -> bool {
+        let missing = found.cold().filter(|cold| !self.loaded.contains(cold));
+        let is_admitted = match context.loading {
+            Loading::Always => true,
+            Loading::WithinMemory => missing.is_none_or(|cold| {
+                self.loaded.bytes() + cold.bytes <= context.working_bytes_max || context.allocate(usize::MAX).is_ok()
+            }),
+            Loading::Never => missing.is_none() && !found.has_cold_chunks(),
+            Loading::NeverWholeValues => missing.is_none(),
+        };
+        if !is_admitted {
+            context.is_cut_short.set(true);
+            context.has_met_cold_value.set(true);
         }
-        keys.iter().filter_map(|(database, key)| self.spill(self.location(*database, key), key, store)).count()
+        is_admitted
+    }
+
+    /// Whether a key's value is of a kind that may be spilled as a whole.
+    fn can_spill(&self, database: usize, found: Found<'_>) -> bool {
+        let is_indexed = found.record.value_type() == ValueType::Hash && self.may_index(database, found.record.key);
+        !is_indexed
+            && match found.record.body {
+                Body::Inline { .. } | Body::PackedHash { .. } => true,
+                Body::OutOfLine { location, .. } => {
+                    let value = found.part.value(location);
+                    !matches!(value, Collection::Module(_))
+                        && value.next_expiry_ms().is_none()
+                        && !value.cold_chunks().is_any()
+                }
+                Body::Cold { .. } => false,
+            }
     }
 
     /// Moves a key's value to the store. That is no change of the key: it gets no revision, and WATCH sees nothing.
-    fn spill(&mut self, location: KeyLocation, key: &[u8], store: &dyn SpillStore) -> Option<()> {
+    fn spill(&mut self, location: KeyLocation, key: &[u8], spill: &Spill) -> Option<()> {
         let found = self.find(location, key)?;
-        let spilled = store.spill(&FrozenKey::of(location.database, found), self.settings())?;
+        let frozen = FrozenKey::of(location.database, found.record, found.part);
+        let spilled = spill.store.write(&(spill.encode)(&frozen, self.settings()))?;
         let value_type = found.record.value_type();
         let record = Record { body: Body::Cold { value_type, location: 0 }, ..*found.record };
         let bytes = found.allocated_bytes().saturating_sub(allocated_bytes(&record));
-        let cold = Arc::new(ColdValue::new(value_type, bytes, spilled));
+        let cold = Arc::new(ColdValue { value_type, bytes, spilled, decode: spill.decode });
         let stamp = found.stamp();
         self.store_at(location, key, NewBody::Cold(cold), &stamp);
         Some(())
@@ -86,8 +199,12 @@ impl Keyspace {
     pub(crate) fn warm(&mut self, location: KeyLocation, key: &[u8]) {
         let Some(found) = self.find(location, key) else { return };
         let Some(Stored::Cold(cold)) = found.record.place().map(|place| found.part.stored(place)) else { return };
-        let value = cold.to_value();
-        let stamp = found.stamp();
-        self.store_at(location, key, Content::of(&value).into(), &stamp);
+        let value = self.loaded.get(cold).cloned().unwrap_or_else(|| cold.load());
+        self.make_resident(location, key, &value);
+    }
+
+    fn make_resident(&mut self, location: KeyLocation, key: &[u8], value: &Value) {
+        let stamp = self.find(location, key).expect("the key is cold").stamp();
+        self.store_at(location, key, Content::of(value).into(), &stamp);
     }
 }

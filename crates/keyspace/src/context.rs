@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 
 use slot::Slot;
 
+use crate::cold::Loading;
 use crate::error::DataError;
 use crate::text::glob::{matches_glob, matches_glob_within};
 
@@ -87,6 +88,10 @@ pub struct Context {
     searched_bytes: Cell<usize>,
     /// Set when [`Self::metered`] or a search has left out elements. The command's reply is then void.
     pub is_cut_short: Cell<bool>,
+    /// What the command does at a cold value. Only a read may have another value than [`Loading::Always`].
+    pub loading: Loading,
+    /// Set when `loading` has cut the command short.
+    pub has_met_cold_value: Cell<bool>,
 }
 
 impl Context {
@@ -127,6 +132,8 @@ impl Context {
             steps_max: usize::MAX,
             searched_bytes: Cell::new(0),
             is_cut_short: Cell::new(false),
+            loading: Loading::Always,
+            has_met_cold_value: Cell::new(false),
         }
     }
 

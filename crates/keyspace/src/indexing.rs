@@ -11,7 +11,7 @@ use std::any::Any;
 use slot::{Slot, SlotSet};
 
 use crate::Value;
-use crate::keyspace::{Found, Keyspace};
+use crate::keyspace::Keyspace;
 use crate::layout::database::Database;
 use crate::values::collection::{Collection, ValueType};
 
@@ -217,7 +217,7 @@ impl Keyspace {
         let location = self.location(0, key);
         let found = self.indexed_databases().find_map(|database| {
             let part = database.part(location.slot, location.hash)?;
-            Some(Found { record: part.find(location.hash, key)?, part })
+            Some(self.found(part.find(location.hash, key)?, part))
         })?;
         let record = found.record;
         let is_indexable = matches!(record.value_type(), ValueType::Hash | ValueType::Module);

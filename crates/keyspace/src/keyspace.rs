@@ -5,6 +5,8 @@ mod reading;
 mod restoring;
 mod writing;
 
+use std::collections::BTreeSet;
+
 use slot::Slot;
 
 pub use self::modules::ModuleEdit;
@@ -13,6 +15,7 @@ use crate::changes::deletions::Deletions;
 use crate::changes::effects::Effects;
 use crate::changes::events::EventClasses;
 use crate::changes::undo_log::UndoLog;
+use crate::cold::loaded::Loaded;
 use crate::context::DATABASE_COUNT;
 use crate::error::DataError;
 use crate::indexing::Indexing;
@@ -53,6 +56,11 @@ pub struct Keyspace {
     /// The names of the types that loaded modules add.
     pub(crate) loaded_types: std::sync::Arc<[String]>,
     pub(crate) indexing: Indexing,
+    /// See [`Keyspace::is_tiered`].
+    pub(crate) is_tiered: bool,
+    pub(crate) loaded: Loaded,
+    /// The lists and streams whose middle is spilled next, with their databases. They may be gone.
+    pub(crate) grown_queues: BTreeSet<(usize, Box<[u8]>)>,
     scratch: Vec<u8>,
 }
 
@@ -69,6 +77,7 @@ pub(crate) struct KeyLocation {
 pub(crate) struct Found<'a> {
     pub(crate) record: StoredRecord<'a>,
     pub(crate) part: &'a Partition,
+    pub(crate) loaded: &'a Loaded,
 }
 
 impl<'a> Found<'a> {
@@ -79,7 +88,9 @@ impl<'a> Found<'a> {
             Body::Inline { bytes, raw } => Content::Inline { bytes, raw },
             Body::PackedHash { block } => Content::PackedHash { block },
             Body::OutOfLine { location, .. } => Content::OutOfLine(self.part.value(location)),
-            Body::Cold { location, .. } => self.part.cold_value(location).content(),
+            Body::Cold { location, .. } => {
+                Content::of(self.loaded.load(self.record.key, self.part.cold_value(location)))
+            }
         }
     }
 
@@ -91,7 +102,7 @@ impl<'a> Found<'a> {
 
     /// The bytes of the key and its value, whether that is resident or not.
     pub(crate) fn allocated_bytes(self) -> usize {
-        self.record.allocated_bytes() + self.record.place().map_or(0, |place| self.part.stored(place).allocated_bytes())
+        self.part.key_bytes(&self.record)
     }
 
     /// The key's out-of-line value, if it is of this type.
@@ -151,6 +162,9 @@ impl Keyspace {
             served_slots: None,
             loaded_types: std::sync::Arc::default(),
             indexing: Indexing::default(),
+            is_tiered: false,
+            loaded: Loaded::default(),
+            grown_queues: BTreeSet::new(),
             scratch: Vec::new(),
         }
     }
@@ -251,6 +265,10 @@ impl Keyspace {
 
     pub(crate) fn location(&self, database: usize, key: &[u8]) -> KeyLocation {
         KeyLocation { database, slot: Slot::of_key(key), hash: hash_of(self.settings.hash_key, key) }
+    }
+
+    pub(crate) const fn found<'a>(&'a self, record: StoredRecord<'a>, part: &'a Partition) -> Found<'a> {
+        Found { record, part, loaded: &self.loaded }
     }
 
     pub(crate) fn part(&self, location: KeyLocation) -> Option<&Partition> {

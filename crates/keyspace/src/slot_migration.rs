@@ -173,6 +173,11 @@ fn move_span(from: &mut Database, to: &mut Database, number: usize, hash_key: [u
     let (first, bytes) = (slots_of(number).next().expect("a span has slots"), from.span_bytes[number]);
     from.account(first, bytes, 0);
     to.account(first, 0, bytes);
+    if from.cold_bytes > 0 {
+        let cold_bytes = span.parts_from(0).map(|part| part.cold_bytes()).sum();
+        from.account_cold(cold_bytes, 0);
+        to.account_cold(0, cold_bytes);
+    }
     if from.expiries.count() + from.field_expiries.count() > 0 {
         move_expiries(from, to, &span, hash_key);
     }
@@ -208,9 +213,12 @@ fn move_labels(from: &mut Database, to: &mut Database, key: &[u8], labels: &crat
 fn move_key(from: &mut Database, to: &mut Database, hash_key: [u64; 2], (slot, hash, key): (Slot, u64, &[u8])) {
     let part = from.part_mut(slot, hash).expect("the key is there");
     let access_mark = part.find(hash, key).expect("the key is there").access_mark();
-    let Removed { value, expires_at_ms, revision, bytes } = part.remove(hash, key).expect("the key is there");
+    let Removed { value, expires_at_ms, revision, bytes, cold_bytes } =
+        part.remove(hash, key).expect("the key is there");
     from.count_removed(slot, hash);
     from.account(slot, bytes, 0);
+    from.account_cold(cold_bytes, 0);
+    to.account_cold(0, cold_bytes);
     let field_expiry_ms = value.collection().and_then(Collection::next_expiry_ms);
     if let Some(collection) = value.collection() {
         collection.labels().into_iter().for_each(|labels| move_labels(from, to, key, labels));

@@ -70,6 +70,8 @@ pub struct Start {
     pub ask_disk_space: Box<dyn Fn() -> Option<DiskSpace> + Send + Sync>,
     /// Creates the marker that names the item in which a replica has died.
     pub open_crash_marker: OpenCrashMarker,
+    /// Where values go beyond `maxmemory-resident`; `None` if the node holds no data.
+    pub spill_store: Option<Arc<dyn shard::SpillStore>>,
     /// For tests: the store to which replicas spill all values after each command.
     pub spills_all_to: Option<Arc<dyn shard::SpillStore>>,
     /// Opens the peer port when this server gets peers without `initial-members`.
@@ -98,6 +100,10 @@ impl Node {
         let Start { config, log_store, network, threads, memory, system, audit, .. } = start;
         shard::report_version(&config.current().redis_version);
         let setup = Setup::new(&config, threads.io_threads(), memory, audit, &start.clock);
+        if let Some(store) = start.spill_store {
+            setup.stats().tiering.set_store(store);
+            setup.stats().tiering.set_limit(config.current().resident_bytes_max);
+        }
         let workers = Workers::start(&threads)?;
         let (run, run_id) = draw_run_id(&*start.random);
         let resources = ReplicaResources {

@@ -55,6 +55,6 @@ pub use payload::{
 };
 pub use save::without_empty_chunks;
 pub use snapshot::{FIRST_FORMAT, FORMAT, Restored, SnapshotReader, SnapshotWriter};
-pub use spill::SpillToMemory;
+pub use spill::{SpillToMemory, spill_to};
 pub use stream::redis8::needs_redis_8;
 pub use write::FieldTtls;

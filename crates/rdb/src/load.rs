@@ -46,7 +46,7 @@ pub(crate) struct Source<'a> {
 
 /// Re-encodes a key's value as saving and loading an RDB file would: it gets the encoding that the settings require.
 pub fn loaded(key: &FrozenKey<'_>, settings: &Settings) -> Value {
-    if let Some(Collection::Stream(_) | Collection::Module(_)) = key.collection.as_deref() {
+    if let Some(Collection::Stream(_) | Collection::Module(_)) = key.collection() {
         // These have only one encoding.
         return key.to_value();
     }

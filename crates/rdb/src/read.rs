@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use keyspace::{
     BigString, CollectionValue, ExpiryChange, HashValue, INLINE_BYTES_MAX, ListValue, PackedLimits, SetEncoding,
-    SetValue, Settings, SortedSetValue, Value, format_integer,
+    SetValue, Settings, SortedSetValue, SpillStore, Value, format_integer,
 };
 
 use crate::array::ArrayReader;
@@ -113,6 +113,15 @@ impl ValueReader {
         };
         self.left -= taken;
         Ok(if self.left == 0 { self.finish() } else { None })
+    }
+
+    /// See [`crate::SnapshotReader::spill_unfinished`].
+    pub(crate) fn spill_unfinished(&mut self, store: Option<&dyn SpillStore>) -> usize {
+        match &mut self.state {
+            PartialValue::List(list) => list.spill_middle(store),
+            PartialValue::Stream(reader) => reader.stream.spill_middle(store),
+            _ => 0,
+        }
     }
 
     fn finish(&mut self) -> Option<Value> {
@@ -335,7 +344,10 @@ mod tests {
     fn reads_what_redis_writes() {
         let list = read_whole(b"\x12\x01\x02\x0c\x0c\x00\x00\x00\x02\x00\x81a\x02\x05\x01\xff", false);
         let Collection::List(list) = list else { panic!("a list") };
-        assert_eq!((list.at_end(ListEnd::Front), list.at_end(ListEnd::Back)), (Some(&b"a"[..]), Some(&b"5"[..])));
+        assert_eq!(
+            (list.at_end(ListEnd::Front).as_deref(), list.at_end(ListEnd::Back).as_deref()),
+            (Some(&b"a"[..]), Some(&b"5"[..]))
+        );
         let set = read_whole(b"\x11\x0f\x0f\x00\x00\x00\x02\x00\x81a\x02\x831.5\x04\xff", false);
         let Collection::SortedSet(set) = set else { panic!("a sorted set") };
         assert_eq!(set.score(b"a"), Some(1.5));

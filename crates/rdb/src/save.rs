@@ -4,13 +4,11 @@
 use keyspace::{Collection, HashValue, ListValue, SetEncoding, SetValue, SortedSetValue, StringRef, Value};
 
 use crate::number::write_length;
-use crate::stream::redis8;
 use crate::string::WriteString;
 use crate::value_type::{
-    HASH, HASH_EXPIRING, HASH_PACKED, LIST_PIECES, PIECE_PACKED, PIECE_PLAIN, SET, SET_INTEGERS, SORTED_SET,
-    SORTED_SET_PACKED, STRING,
+    HASH, HASH_EXPIRING, HASH_PACKED, LIST_PIECES, SET, SET_INTEGERS, SORTED_SET, SORTED_SET_PACKED, STRING,
 };
-use crate::write::{PLAIN_ELEMENT_BYTES_MIN, integers, packed, packed_scores, write_expiry};
+use crate::write::{FieldTtls, ValueOutput, integers, packed, packed_scores, write_expiry, write_list_chunk};
 
 /// Writes the type and the value. The function `string` writes each string, with or without compression.
 pub(crate) fn save_value(out: &mut Vec<u8>, value: &Value, string: WriteString) {
@@ -29,12 +27,9 @@ pub(crate) fn save_value(out: &mut Vec<u8>, value: &Value, string: WriteString) 
 /// Like [`save_value`], but a stream gets the format of Redis 8.8 if the format of 7.0 would lose some of its state at
 /// `now_ms`.
 pub(crate) fn save_with_producers(out: &mut Vec<u8>, value: &Value, now_ms: u64, string: WriteString) {
-    if let Value::Collection(Collection::Stream(stream)) = value
-        && redis8::needs_redis_8(stream, now_ms)
-    {
-        return redis8::save(out, stream, now_ms, string);
-    }
-    save_value(out, value, string);
+    let Value::Collection(Collection::Stream(stream)) = value else { return save_value(out, value, string) };
+    let mut output = ValueOutput { out, bytes_max: usize::MAX, string, field_ttls: FieldTtls::Valkey };
+    crate::stream::save_from(stream, 0, Some(now_ms), &mut output);
 }
 
 /// Removes the empty chunks of a stream, because Redis 8.8 refuses a file or a payload that has one.
@@ -80,20 +75,7 @@ fn save_string(out: &mut Vec<u8>, bytes: &[u8], string: WriteString) {
 
 fn save_list(out: &mut Vec<u8>, list: &ListValue, string: WriteString) {
     save_head(out, LIST_PIECES, list.chunks().count());
-    for elements in list.chunks() {
-        let mut ahead = elements.clone();
-        let only = ahead.next().filter(|_| ahead.next().is_none());
-        match only.filter(|only| only.len() >= PLAIN_ELEMENT_BYTES_MIN) {
-            Some(only) => {
-                write_length(out, PIECE_PLAIN);
-                string(out, only);
-            }
-            None => {
-                write_length(out, PIECE_PACKED);
-                string(out, &crate::write::piece(elements));
-            }
-        }
-    }
+    list.chunks().for_each(|elements| write_list_chunk(out, elements, string));
 }
 
 fn save_set(out: &mut Vec<u8>, set: &SetValue, string: WriteString) {

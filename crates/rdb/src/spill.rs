@@ -1,56 +1,86 @@
 //! Cold values in the encoding of snapshots, which keeps the encoding of a value and its order of iteration.
+//!
+//! ```text
+//! value: shape u8 | hash key 16 | type and value, as in a snapshot
+//! ```
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use keyspace::{FrozenKey, Settings, SpillStore, SpilledValue, Value};
+use keyspace::{FrozenKey, Settings, Spill, SpillStore, SpilledBytes, Value};
 
 use crate::input::Input;
 use crate::read::ValueReader;
 use crate::string::write_string;
 use crate::write::{FieldTtls, Shape, ValueOutput, write_value};
 
-/// A store that keeps the encoded values in memory. It saves nothing, and is for tests of cold values.
-#[derive(Default)]
+/// Spills values to this store.
+pub fn spill_to(store: Arc<dyn SpillStore>) -> Spill {
+    Spill { store, encode, decode }
+}
+
+fn encode(key: &FrozenKey<'_>, settings: &Settings) -> Vec<u8> {
+    let Shape { raw, packed, integers } = Shape::of(key);
+    let mut bytes = vec![u8::from(raw) | u8::from(packed) << 1 | u8::from(integers) << 2];
+    settings.hash_key.iter().for_each(|half| bytes.extend_from_slice(&half.to_le_bytes()));
+    let mut output =
+        ValueOutput { out: &mut bytes, bytes_max: usize::MAX, string: write_string, field_ttls: FieldTtls::Valkey };
+    assert!(write_value(key, 0, &mut output).is_none(), "the output has no limit");
+    bytes
+}
+
+fn decode(bytes: &[u8]) -> Value {
+    let mut input = Input::new(bytes);
+    let mut read = || {
+        let flags = input.byte()?;
+        let shape = Shape { raw: flags & 1 != 0, packed: flags & 2 != 0, integers: flags & 4 != 0 };
+        let hash_key = [u64::from_le_bytes(input.array()?), u64::from_le_bytes(input.array()?)];
+        let mut reader = ValueReader::new(shape, &Settings::new(hash_key));
+        loop {
+            if let Some(value) = reader.read(&mut input)? {
+                return crate::input::Read::Ok(value);
+            }
+        }
+    };
+    read().unwrap_or_else(|_| unreachable!("this process has encoded the value"))
+}
+
+/// A store that keeps the bytes in memory. It saves nothing, and is for tests of cold values.
+#[derive(Clone, Default)]
 pub struct SpillToMemory {
     load_count: Arc<AtomicUsize>,
 }
 
 impl SpillToMemory {
-    /// How often a value was loaded from this store.
+    /// Spills values to this store.
+    pub fn spill(&self) -> Spill {
+        spill_to(Arc::new(self.clone()))
+    }
+
+    /// How often bytes were read from this store.
     pub fn load_count(&self) -> usize {
         self.load_count.load(Ordering::Relaxed)
     }
 }
 
-struct EncodedValue {
-    bytes: Vec<u8>,
-    shape: Shape,
-    settings: Settings,
-    load_count: Arc<AtomicUsize>,
-}
-
 impl SpillStore for SpillToMemory {
-    fn spill(&self, key: &FrozenKey<'_>, settings: &Settings) -> Option<Box<dyn SpilledValue>> {
-        let mut bytes = Vec::new();
-        let mut output =
-            ValueOutput { out: &mut bytes, bytes_max: usize::MAX, string: write_string, field_ttls: FieldTtls::Valkey };
-        assert!(write_value(key, 0, &mut output).is_none(), "the output has no limit");
-        let load_count = Arc::clone(&self.load_count);
-        Some(Box::new(EncodedValue { bytes, shape: Shape::of(key), settings: *settings, load_count }))
+    fn write(&self, bytes: &[u8]) -> Option<Box<dyn SpilledBytes>> {
+        Some(Box::new(InMemory { bytes: bytes.to_vec(), store: self.clone() }))
     }
 }
 
-impl SpilledValue for EncodedValue {
-    fn load(&self) -> Value {
-        self.load_count.fetch_add(1, Ordering::Relaxed);
-        let mut reader = ValueReader::new(self.shape, &self.settings);
-        let mut input = Input::new(&self.bytes);
-        loop {
-            let Ok(read) = reader.read(&mut input) else { unreachable!("this process has encoded the value") };
-            if let Some(value) = read {
-                return value;
-            }
-        }
+struct InMemory {
+    bytes: Vec<u8>,
+    store: SpillToMemory,
+}
+
+impl SpilledBytes for InMemory {
+    fn read(&self) -> Vec<u8> {
+        self.store.load_count.fetch_add(1, Ordering::Relaxed);
+        self.bytes.clone()
+    }
+
+    fn write_beside(&self, bytes: &[u8]) -> Option<Box<dyn SpilledBytes>> {
+        self.store.write(bytes)
     }
 }

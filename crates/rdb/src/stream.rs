@@ -35,6 +35,7 @@ use crate::input::{Input, Read, bad};
 use crate::number::{read_length, write_length};
 use crate::string::{STREAM_CHUNK_BYTES_MAX, WriteString, read_string, read_string_up_to, write_string};
 use crate::value_type::{STREAM, STREAM_5, STREAM_7, STREAM_8_6, STREAM_8_8, STREAM_WHOLE};
+use crate::write::{FieldTtls, ValueOutput};
 
 /// The name of the placeholder consumer that owns the entries released by XNACK, in the format of Redis 7.0.
 const NOBODY: &[u8] = b"";
@@ -44,7 +45,7 @@ const NEVER_MS: i64 = 0;
 /// One item of a serialized stream. The variants are in the order in which they are written. A snapshot chunk may end
 /// between any two items.
 pub(crate) enum Piece<'a> {
-    Chunk(StreamId, &'a [u8]),
+    Chunk(StreamId, std::borrow::Cow<'a, [u8]>),
     Counters(&'a StreamValue),
     /// The IDMP limits and counts, without the records of idempotent ids.
     Producers(Option<&'a Producers>),
@@ -119,15 +120,37 @@ pub(crate) fn write_piece(out: &mut Vec<u8>, piece: &Piece<'_>) {
 /// Writes a whole stream in the format of Redis 7.0. The function `string` writes its chunks, with or without
 /// compression.
 pub(crate) fn save(out: &mut Vec<u8>, stream: &StreamValue, string: WriteString) {
-    out.push(STREAM_7);
-    write_length(out, stream.chunk_count() as u64);
+    let mut output = ValueOutput { out, bytes_max: usize::MAX, string, field_ttls: FieldTtls::Valkey };
+    save_from(stream, 0, None, &mut output);
+}
+
+/// Writes a stream for Redis, starting at the chunk `from`. Returns the chunk at which to continue. The stream gets the
+/// format of Redis 8.8 if that of 7.0 would lose some of its state at the time `producers_ms`.
+pub(crate) fn save_from(
+    stream: &StreamValue,
+    from: usize,
+    producers_ms: Option<u64>,
+    output: &mut ValueOutput<'_>,
+) -> Option<usize> {
+    let redis8_ms = producers_ms.filter(|now_ms| redis8::needs_redis_8(stream, *now_ms));
+    output.head(from, if redis8_ms.is_some() { STREAM_8_8 } else { STREAM_7 }, stream.chunk_count());
+    let string = output.string;
+    let next = output.elements(from, stream.chunks_at(from), |out, (first, listpack)| {
+        string(out, &first.to_bytes());
+        string(out, &listpack);
+    });
+    match redis8_ms {
+        _ if next.is_some() => (),
+        Some(now_ms) => redis8::save_behind_chunks(output.out, stream, now_ms),
+        None => save_behind_chunks(output.out, stream),
+    }
+    next
+}
+
+fn save_behind_chunks(out: &mut Vec<u8>, stream: &StreamValue) {
     let (mut released, mut has_nobody) = (Vec::new(), false);
-    for piece in pieces(stream, 0) {
+    for piece in pieces(stream, stream.chunk_count()) {
         match piece {
-            Piece::Chunk(first, listpack) => {
-                string(out, &first.to_bytes());
-                string(out, listpack);
-            }
             Piece::Group(name, group) => {
                 released.clear();
                 has_nobody = group.consumer(NOBODY).is_some();
@@ -228,7 +251,7 @@ fn write_id(out: &mut Vec<u8>, id: StreamId) {
 pub(crate) struct StreamReader {
     /// The RDB type of the stream.
     value_type: u8,
-    stream: StreamValue,
+    pub(crate) stream: StreamValue,
     next: Next,
     groups_left: u64,
     /// Whether it is an error if the stream's stored length differs from its actual number of entries.

@@ -17,7 +17,7 @@ use crate::{integers, listpack, module, stream};
 /// still records the packed encoding.
 const LISTPACK_BYTES_MAX: usize = 1 << 20;
 /// A list element with at least this many bytes is written as a plain quicklist node of its own.
-pub(crate) const PLAIN_ELEMENT_BYTES_MIN: usize = 8 << 10;
+const PLAIN_ELEMENT_BYTES_MIN: usize = 8 << 10;
 /// Redis refuses a whole file in which a field expires after this time, in the year 10889.
 const REDIS_LOADED_EXPIRY_MS_MAX: u64 = (1 << 48) - 1;
 
@@ -46,15 +46,15 @@ pub(crate) struct Shape {
 impl Shape {
     pub(crate) fn of(key: &FrozenKey<'_>) -> Self {
         Self {
-            raw: matches!(key.string, Some(StringRef::Inline(_, true))),
-            packed: match key.collection.as_deref() {
+            raw: matches!(key.string(), Some(StringRef::Inline(_, true))),
+            packed: match key.collection() {
                 Some(Collection::List(list)) => list.is_packed(),
                 Some(Collection::Set(set)) => set.set_encoding() == SetEncoding::Packed,
                 Some(Collection::SortedSet(set)) => set.is_packed(),
                 Some(Collection::Hash(hash)) => hash.is_packed(),
                 Some(Collection::String(_) | Collection::Stream(_) | Collection::Module(_)) | None => false,
             },
-            integers: match key.collection.as_deref() {
+            integers: match key.collection() {
                 Some(Collection::Set(set)) => set.set_encoding() == SetEncoding::Integers,
                 _ => false,
             },
@@ -75,7 +75,7 @@ pub(crate) struct ValueOutput<'a> {
 impl ValueOutput<'_> {
     /// Writes `elements`, the first of which has the index `from` in its value. Returns the index at which to continue,
     /// or `None` if all were written.
-    fn elements<T>(
+    pub(crate) fn elements<T>(
         &mut self,
         from: usize,
         elements: impl Iterator<Item = T>,
@@ -92,7 +92,7 @@ impl ValueOutput<'_> {
     }
 
     /// Writes the type and the element count, unless the value is being continued (`from` > 0).
-    fn head(&mut self, from: usize, value_type: u8, count: usize) {
+    pub(crate) fn head(&mut self, from: usize, value_type: u8, count: usize) {
         if from == 0 {
             self.out.push(value_type);
             write_length(self.out, count as u64);
@@ -109,7 +109,10 @@ impl ValueOutput<'_> {
 /// Writes the type and the value of a key, starting at element `from`. Pass 0 at first, then the result of the previous
 /// call. Returns `None` when everything was written.
 pub(crate) fn write_value(key: &FrozenKey<'_>, from: usize, output: &mut ValueOutput<'_>) -> Option<usize> {
-    match (key.string, key.collection.as_deref()) {
+    if key.is_cold() && output.bytes_max < usize::MAX {
+        return write_value(key, from, &mut ValueOutput { out: output.out, bytes_max: usize::MAX, ..*output });
+    }
+    match (key.string(), key.collection()) {
         (Some(StringRef::Inline(bytes, _)), _) => {
             output.out.push(STRING);
             write_string(output.out, bytes);
@@ -138,25 +141,21 @@ fn write_big_string(big: &BigString, from: usize, output: &mut ValueOutput<'_>) 
 fn write_list(list: &ListValue, from: usize, output: &mut ValueOutput<'_>) -> Option<usize> {
     output.head(from, LIST_PIECES, list.chunks().count());
     let string = output.string;
-    output.elements(from, list.chunks().skip(from), |out, elements| {
-        let mut ahead = elements.clone();
-        if let (Some(only), None) = (ahead.next(), ahead.next())
-            && only.len() >= PLAIN_ELEMENT_BYTES_MIN
-        {
-            write_length(out, PIECE_PLAIN);
-            string(out, only);
-        } else {
-            write_length(out, PIECE_PACKED);
-            string(out, &piece(elements));
-        }
-    })
+    output.elements(from, list.chunks().skip(from), |out, elements| write_list_chunk(out, elements, string))
 }
 
-/// Encodes the elements of one quicklist node as a listpack.
-pub(crate) fn piece<'a>(elements: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+/// Writes the elements of one quicklist node.
+pub(crate) fn write_list_chunk(out: &mut Vec<u8>, elements: impl Iterator<Item: AsRef<[u8]>>, string: WriteString) {
+    let mut elements = elements.peekable();
+    let plain = elements.next_if(|first| first.as_ref().len() >= PLAIN_ELEMENT_BYTES_MIN);
+    if let Some(only) = plain.as_ref().filter(|_| elements.peek().is_none()) {
+        write_length(out, PIECE_PLAIN);
+        return string(out, only.as_ref());
+    }
     let mut packed = listpack::Writer::new();
-    elements.for_each(|element| packed.push(element));
-    packed.finish()
+    plain.into_iter().chain(elements).for_each(|element| packed.push(element.as_ref()));
+    write_length(out, PIECE_PACKED);
+    string(out, &packed.finish());
 }
 
 fn write_set(set: &SetValue, from: usize, output: &mut ValueOutput<'_>) -> Option<usize> {

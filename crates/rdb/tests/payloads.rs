@@ -55,7 +55,7 @@ fn describe(value: &Value) -> (&'static str, &'static str, Vec<Vec<u8>>) {
     };
     let elements: Vec<Vec<u8>> = match collection {
         Collection::String(big) => vec![big.pieces().collect::<Vec<_>>().concat()],
-        Collection::List(list) => list.elements().map(<[u8]>::to_vec).collect(),
+        Collection::List(list) => list.elements().map(std::borrow::Cow::into_owned).collect(),
         Collection::Set(set) => set.iter().map(|member| member.to_vec()).collect(),
         Collection::SortedSet(set) => {
             let pairs = set.range(0..set.len());

@@ -44,6 +44,7 @@ mod saved_users;
 mod sentinel_mode;
 mod serve;
 mod sole_voter;
+mod spill;
 mod tls;
 mod tools;
 

@@ -125,6 +125,7 @@ pub(crate) fn start(
     // The node reports a damaged manifest when it starts.
     let held = LocalReplicas::from_manifest(&identity.record()).unwrap_or_default();
     start.open_crash_marker = open_crash_markers(&config.current().dir, &held, store.clone())?;
+    start.spill_store = Some(crate::spill::open(config)?);
     start.record = Box::new(NodeManifest(identity));
     start.notes = Box::new(NodeNotes(store.notes()));
     start.log_store = DynLogStore::new(store.clone());
@@ -190,6 +191,7 @@ fn without_disk(config: &Config, id: NodeId, tls: &Tls, audit: Arc<AuditTrail>) 
         audit,
         ask_disk_space: Box::new(|| None),
         open_crash_marker: Box::new(|_| None),
+        spill_store: None,
         spills_all_to: None,
     })
 }

@@ -88,11 +88,12 @@ pub use health::VoterReport;
 pub use import::{Import, Stage, one_line};
 pub use importer::{ImportStopped, Importer};
 pub use inbox::{Delivery, Inbox, Returned};
-pub use keyspace::SpillStore;
+pub use keyspace::{SpillStats, SpillStore, SpilledBytes};
 pub use limits::frozen_views::ViewGuard;
 pub use limits::headroom::Headroom;
 pub use limits::memory::{Admission, MemoryGauge};
 pub use limits::node_memory::{MemorySample, NodeMemory};
+pub use limits::tiering::Tiering;
 pub use limits::transit::{Transit, TransitClaim};
 pub use limits::waiters::{WAITERS_OOM, WaiterClaim};
 pub use log_items::{LogItem, LogItems};
@@ -140,6 +141,7 @@ pub use staged::Staged;
 pub use state::data::Data;
 pub use state::settings::{EvictionPolicy, Fsync, ShardSettings};
 pub use state::users::{SharedUsers, USERS_CHANGED};
+pub use state_machine::ColdKeys;
 pub use state_machine::{BlockingRead, FeedCopy, LocalWrite, OnSettings, StateMachine, entry_check};
 pub use stats::{
     CommandLog, CrossShardKeys, Distribution, ExecutedCommand, Histogram, HotKeysOptions, HotKeysReport, IoCounters,

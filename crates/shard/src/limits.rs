@@ -3,6 +3,7 @@
 //! At `maxmemory` the leader chooses keys after each entry, and proposes their deletion (`evictor.rs`). `memory.rs` decides
 //! whether commands may add data. A command that needs more memory waits for eviction
 //! (`shard/memory_limit.rs`). `headroom.rs` tracks the memory that the operating system allows the voters.
+//! `tiering.rs` limits the part of the data that is in memory.
 
 pub(crate) mod disk;
 pub(crate) mod evictor;
@@ -10,5 +11,6 @@ pub(crate) mod frozen_views;
 pub(crate) mod headroom;
 pub(crate) mod memory;
 pub(crate) mod node_memory;
+pub(crate) mod tiering;
 pub(crate) mod transit;
 pub(crate) mod waiters;

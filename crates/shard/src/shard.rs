@@ -82,6 +82,7 @@ use crate::inbox::Inbox;
 use crate::limits::disk::DiskGauge;
 use crate::limits::headroom::Headroom;
 use crate::limits::memory::MemoryGauge;
+use crate::limits::tiering::Residency;
 use crate::refusals::WriteRefusal;
 use crate::route::Route;
 use crate::slot_migration::held_slots::HeldSlots;
@@ -172,6 +173,8 @@ pub struct Limits {
     pub memory: MemoryGauge,
     /// The memory that the operating system still allows the shard's voters.
     pub headroom: Headroom,
+    /// The shard's part of `maxmemory-resident`.
+    pub residency: Residency,
 }
 
 /// Where apply sends the changes of the data.
@@ -234,6 +237,7 @@ impl Shard {
                 disk: DiskGauge::default(),
                 memory: MemoryGauge::default(),
                 headroom: Headroom::new(Arc::clone(&stats.memory)),
+                residency: Residency::new(Arc::clone(&stats.tiering)),
             },
             changes: ChangeOutputs::default(),
             formats: EntryFormats::default(),

@@ -161,11 +161,15 @@ pub(crate) fn encoder(memory: Arc<NodeMemory>) -> (Encoder, impl Future<Output =
     (Encoder(sender), work)
 }
 
-/// Decodes the state of a shard from the chunks of a snapshot.
-pub(crate) async fn decode<R: SnapshotReader>(mut chunks: R) -> io::Result<ShardState> {
+/// Decodes the state of a shard from the chunks of a snapshot. Calls `spill` after each chunk.
+pub(crate) async fn decode<R: SnapshotReader>(
+    mut chunks: R,
+    mut spill: impl FnMut(&mut rdb::SnapshotReader),
+) -> io::Result<ShardState> {
     let mut reader = rdb::SnapshotReader::new();
     while let Some(chunk) = chunks.read().await? {
         reader.push(&chunk).map_err(unreadable)?;
+        spill(&mut reader);
     }
     let rdb::Restored { keyspace, owner } = reader.finish().map_err(unreadable)?;
     let mut rest = &owner[..];

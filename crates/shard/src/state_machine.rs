@@ -19,12 +19,14 @@ mod indexing;
 mod inline;
 mod item_hooks;
 mod items;
+mod load_ahead;
 mod prefetch;
 mod reclaim;
 mod reporting;
 mod requests;
 mod rules;
 mod slot_migration;
+pub(crate) mod spiller;
 mod transactions;
 mod turn;
 mod users;
@@ -55,7 +57,9 @@ pub use check::{LocalWrite, entry_check};
 pub use feed::FeedCopy;
 use inline::IdleApply;
 use item_hooks::ItemHooks;
+pub use load_ahead::ColdKeys;
 use reclaim::{Garbage, Reclaim};
+use spiller::Spiller;
 use turn::{EntryPosition, Turn};
 
 /// How many jobs may wait for the apply thread. Raft waits for each job that it submits, so there are never many.
@@ -87,6 +91,7 @@ pub struct StateMachine {
     inline: Weak<IdleApply>,
     has_pending_parts: Arc<AtomicBool>,
     hooks: Arc<ItemHooks>,
+    shard: Weak<Shard>,
 }
 
 impl StateMachine {
@@ -120,20 +125,33 @@ impl StateMachine {
         let hooks = Arc::clone(&apply.hooks);
         let idle = Arc::new(IdleApply(Mutex::new(Some(apply))));
         let inline = Arc::downgrade(&idle);
+        let shard = Arc::downgrade(&indexed);
         let work = async move {
             let mut indexer = indexing::Indexer::default();
-            while let Some(job) = indexer.until_next_job(&indexed, &work_clock, &mut queue).await {
+            let mut spiller = Spiller::default();
+            loop {
+                let job = tokio::select! {
+                    biased;
+                    job = indexer.until_next_job(&indexed, &work_clock, &mut queue) => match job {
+                        None => return,
+                        job => job,
+                    },
+                    () = spiller.due(&indexed.limits.residency) => None,
+                };
                 let mut apply = idle.0.lock().take().expect("only this loop takes the state");
                 // The time for a snapshot depends on its size, and is no stall.
-                if !matches!(job, Job::Install(..) | Job::Freeze(..)) {
+                if !matches!(job, Some(Job::Install(..) | Job::Freeze(..))) {
                     indexed.begin_work(work_clock.monotonic_ns());
                 }
-                apply.run(job).await;
+                if let Some(job) = job {
+                    apply.run(job).await;
+                }
+                spiller.run(&indexed, || work_clock.wall_ms());
                 *idle.0.lock() = Some(apply);
                 indexed.end_work();
             }
         };
-        (Self { jobs, inline, has_pending_parts, hooks }, work, reclaiming)
+        (Self { jobs, inline, has_pending_parts, hooks, shard }, work, reclaiming)
     }
 
     /// Sets the marker that follows apply. Call it once, before the first entry.
@@ -143,7 +161,7 @@ impl StateMachine {
 
     /// For tests: spills all values after each item of the log. Call it once, before the first entry.
     pub fn spill_all_to(&self, store: Arc<dyn keyspace::SpillStore>) {
-        assert!(self.hooks.spills_all_to.set(store).is_ok(), "a replica has one store");
+        assert!(self.hooks.spills_all_to.set(rdb::spill_to(store)).is_ok(), "a replica has one store");
     }
 
     /// Makes these items fail. Call it once, before the first entry.
@@ -227,7 +245,10 @@ impl raft::StateMachine for StateMachine {
 
     async fn install<R: SnapshotReader>(&mut self, last: LogId, chunks: R) -> io::Result<()> {
         let (done, installed) = oneshot::channel();
-        let decoding = Box::pin(snapshot::decode(chunks));
+        let (shard, mut spiller) = (self.shard.upgrade(), Spiller::default());
+        let decoding = Box::pin(snapshot::decode(chunks, move |reader| {
+            shard.iter().for_each(|shard| spiller.run_while_loading(&shard.limits.residency, reader));
+        }));
         let stopped = || Err(io::Error::other("the node is stopping"));
         self.ask(Job::Install(last.index, decoding, done), installed).await.unwrap_or_else(stopped)
     }

@@ -84,6 +84,8 @@ pub struct Stats {
     pub discarded_ms: AtomicU64,
     /// The memory that the node may still allocate.
     pub memory: Arc<NodeMemory>,
+    /// `maxmemory-resident`, and the store of cold values.
+    pub tiering: Arc<crate::Tiering>,
     rates: Mutex<Rates>,
 }
 

@@ -20,6 +20,7 @@
 //!   origin               tells whether the directory may be an older copy  origin.rs
 //!   spare, claimed       disk space reserved for the next start            reserve.rs
 //!   applying             the item in which the process has died            the crate `server`
+//!   cairn-spill          cold values; a cache that each start deletes      spill.rs
 //!   saved-users          the ACL users that apply until the log is open    the crate `server`
 //!   configured-users     the ACL users that the configuration last had     the crate `config`
 //!   configured-settings  the same for directives                           the crate `config`
@@ -163,6 +164,7 @@ mod reserve;
 mod scan;
 mod sled_thread;
 mod snapshot;
+mod spill;
 mod store;
 mod trial;
 mod watchdog;
@@ -177,6 +179,7 @@ pub use opening::{is_in_use, open};
 pub use priority::lower_thread_priority;
 pub use reserve::FreeSpace;
 pub use snapshot::{Reader as SnapshotReader, Writer as SnapshotWriter};
+pub use spill::{SpillFile, SpilledValue};
 pub use store::{Opened, Options, Store};
 
 #[cfg(test)]

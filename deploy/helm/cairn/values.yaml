@@ -14,6 +14,8 @@ replicas: 1
 
 # The limit of each shard. A pod holds up to two shards, and possibly more after a failure.
 maxmemory: 512mb
+# How much of its data a pod keeps in memory; 0 for all. The rest goes to its volume.
+maxmemoryResident: 0
 resources:
   requests: {cpu: "1", memory: 3Gi}
   limits: {memory: 3Gi}

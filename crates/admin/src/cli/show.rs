@@ -71,8 +71,8 @@ pub(super) fn nodes(nodes: &[Node]) -> String {
             .map(str::to_owned)
             .to_vec();
         if let Some(process) = &node.process {
-            let [memory, disk] =
-                [process.memory_bytes, process.disk_free_bytes].map(|bytes| HumanBytes(bytes).to_string());
+            let [memory, disk] = [process.memory_bytes.saturating_sub(process.cold_bytes), process.disk_free_bytes]
+                .map(|bytes| HumanBytes(bytes).to_string());
             cells.extend([process.version.clone(), process.clients.to_string(), memory, disk]);
         }
         cells

@@ -157,6 +157,15 @@ pub struct Process {
     /// value of a secret is 16 bits of its hash.
     #[prost(message, repeated, tag = "21")]
     pub client_settings: ::prost::alloc::vec::Vec<Setting>,
+    /// The part of `memory_bytes` that is in the spill file, and not in memory.
+    #[prost(uint64, tag = "22")]
+    pub cold_bytes: u64,
+    /// The number of reads from the spill file.
+    #[prost(uint64, tag = "23")]
+    pub cold_loads: u64,
+    /// The total time of those reads.
+    #[prost(uint64, tag = "24")]
+    pub cold_load_microseconds: u64,
 }
 /// Counts of durations.
 #[derive(serde::Serialize, serde::Deserialize)]

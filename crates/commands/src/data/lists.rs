@@ -420,10 +420,10 @@ fn move_elements(
 }
 
 /// Pushes elements at an end so that they appear in the list in the given order.
-fn push_block<'a>(
+fn push_block(
     list: &mut ListValue,
     to: ListEnd,
-    elements: impl DoubleEndedIterator<Item = &'a [u8]> + Clone,
+    elements: impl DoubleEndedIterator<Item: AsRef<[u8]>> + Clone,
     settings: &keyspace::Settings,
 ) {
     match to {
@@ -556,7 +556,8 @@ impl Search {
         let scan_count = wanted_count.min(context.steps_max.saturating_add(1).saturating_mul(ELEMENTS_PER_STEP));
         let skipped = magnitude(self.rank) - 1;
         let requested = self.count.map_or(1, all_if_zero);
-        let matches = |(index, found): (usize, &[u8])| if found == element { Some(index) } else { None };
+        let matches =
+            |(index, found): (usize, std::borrow::Cow<'_, [u8]>)| if *found == *element { Some(index) } else { None };
         let indexes: Vec<_> = if self.rank > 0 {
             let indexes = list.elements().take(scan_count).enumerate().filter_map(matches);
             indexes.skip(skipped).take(requested).collect()

@@ -153,6 +153,13 @@ impl Spec {
             .map_or_else(|| key_use.decided(), |decide| decide(arguments))
     }
 
+    /// Whether a call with these arguments needs the value of its `index`-th key, and not only its type or TTL.
+    pub fn needs_value(&self, index: usize, arguments: Arguments<'_>) -> bool {
+        let key_use = self.key_use(index, arguments);
+        let is_of_any_type = group_of(self) == Group::Generic;
+        key_use.contains(KeySpecFlags::ACCESS) || key_use.contains(KeySpecFlags::RW) && !is_of_any_type
+    }
+
     /// Whether the command takes about the same short time whatever its arguments are.
     pub(crate) fn is_quick(&self) -> bool {
         // Modules call commands fast that take long on a large value.

@@ -1,6 +1,6 @@
-//! The directives about how a leader chooses the keys that it evicts.
+//! The directives about how a leader chooses the keys that it evicts, and about the values that a node spills.
 
-use crate::params::{DirectiveScope, Param};
+use crate::params::{DirectiveScope, Param, ParamKind};
 use crate::table::integer;
 
 pub(crate) const SAMPLES: Param = Param::new(
@@ -18,4 +18,18 @@ pub(crate) const TENACITY: Param = Param::new(
     "10",
     "How long one round of eviction may delay writes: 0.05 ms per point up to 10, then 15 % more per point; 100 for no \
      limit.",
+);
+
+pub(crate) const RESIDENT: Param = Param::new(
+    "maxmemory-resident",
+    DirectiveScope::Node,
+    ParamKind::Memory {
+        min: 0,
+        max: i64::MAX as u64,
+        get: |s| s.resident_bytes_max,
+        set: |s, v| s.resident_bytes_max = v,
+    },
+    "0",
+    "How much of its data this node keeps in memory; 0 for all. It moves the least used values to a file in dir. \
+     maxmemory still counts all data.",
 );

@@ -35,9 +35,15 @@ pub(crate) fn answer(node: &ControlPlane, group: GroupId) -> Answer {
     })
 }
 
-/// This node's answer to [`Request::FreeMemory`].
+/// This node's answer to [`Request::FreeMemory`]: how much more data it can hold.
 pub(crate) fn free_memory(node: &ControlPlane) -> Answer {
-    Answer::Index(node.resources.stats.memory.free_bytes())
+    let (stats, disk) = (&node.resources.stats, (node.resources.disk_space)());
+    let free_bytes = stats.memory.free_bytes();
+    match disk.filter(|_| stats.tiering.memory_for(u64::MAX) < free_bytes) {
+        // Cold values are in the spill file, which is up to twice their size, and in two snapshots.
+        Some(disk) => Answer::Index(free_bytes.max(disk.free_bytes / 4)),
+        None => Answer::Index(free_bytes),
+    }
 }
 
 /// Updates the headroom of all shards. Returns whether the next round is urgent: a shard with little headroom is

@@ -54,6 +54,10 @@ impl ReplicaHost for ControlPlane {
         self.config.current().replication.has_linearizable_reads
     }
 
+    fn resident_bytes_max(&self) -> u64 {
+        self.config.current().resident_bytes_max
+    }
+
     fn in_flight_max(&self) -> u32 {
         self.config.current().replication.in_flight_max
     }

@@ -38,6 +38,9 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
         needs_restart,
         is_loading: !node.is_serving(),
         memory_bytes: node.memory_usage().used_bytes(),
+        cold_bytes: node.resident_and_cold_bytes().1,
+        cold_loads: node.stats.tiering.stats().read_count,
+        cold_load_microseconds: node.stats.tiering.stats().read_ns / 1000,
         clients: node.clients.len() as u64,
         commands: node.stats.commands(),
         command_microseconds: commands::counted_rows()

@@ -4,6 +4,7 @@ mod admit;
 mod databases;
 mod execute;
 mod http;
+mod load_ahead;
 mod order;
 mod pause;
 pub(super) mod query;

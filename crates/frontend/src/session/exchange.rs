@@ -42,6 +42,8 @@ pub(crate) struct Exchange {
     pub(crate) barrier: Barrier,
     /// The error for the next read, if the wait before it (such as a read barrier) has failed.
     pub(crate) denied: Option<&'static str>,
+    /// The next write has waited for its cold values, and does not wait again.
+    pub(crate) has_loaded: bool,
     /// Commands that have run since the last [`Exchange::report`].
     pub(crate) commands: u64,
     /// The keyspace hits and misses of reads since the last report.
@@ -86,6 +88,7 @@ impl Exchange {
             has_dropped_reply: false,
             barrier: Barrier::Pending,
             denied: None,
+            has_loaded: false,
             commands: 0,
             hits: 0,
             misses: 0,

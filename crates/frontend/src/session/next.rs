@@ -63,6 +63,8 @@ pub(crate) enum Next {
     Locked(Box<KeySet>),
     /// Wait until the shard knows whether all its members can read entries with scripts; then dispatch the command again.
     Formats,
+    /// Load these cold values; then dispatch the command again.
+    Load(Box<shard::ColdKeys>),
     /// Wait until keys were evicted for a command of this length; then dispatch the command again.
     Memory(usize),
     /// Wait a moment for the replicas' first answers to a new leader, for `min-replicas-to-write`; then dispatch the
@@ -97,6 +99,7 @@ impl Next {
                 | Self::Busy
                 | Self::Locked(_)
                 | Self::Formats
+                | Self::Load(_)
                 | Self::Memory(_)
                 | Self::GoodReplicas
                 | Self::Index

@@ -71,7 +71,7 @@ fn push_more(batch: &mut Batch, (database, offset): (u8, u64), name: &[u8], more
         batch.push(database, offset, words);
     };
     match more {
-        Collection::List(list) => push(b"RPUSH", &mut list.elements().map(<[u8]>::to_vec)),
+        Collection::List(list) => push(b"RPUSH", &mut list.elements().map(std::borrow::Cow::into_owned)),
         Collection::Set(set) => push(b"SADD", &mut set.iter().map(|member| member.to_vec())),
         Collection::SortedSet(set) => {
             let pairs = set.range(0..set.len());

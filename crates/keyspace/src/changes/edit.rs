@@ -55,7 +55,7 @@ enum ValueStorage {
     Record,
     /// Out of line, at index `location` among the values of the key's partition. `bytes` is the memory that was counted
     /// for the value.
-    OutOfLine { location: u32, bytes: usize, expires_at_ms: Option<u64>, labels: Option<Labels> },
+    OutOfLine { location: u32, bytes: usize, cold_bytes: usize, expires_at_ms: Option<u64>, labels: Option<Labels> },
 }
 
 impl Keyspace {
@@ -116,9 +116,10 @@ impl Keyspace {
             Body::OutOfLine { value_type, location: at } if value_type == T::TYPE => {
                 let lifted = self.part_mut(location).lift(at);
                 let labels = lifted.labels().cloned();
+                let cold_bytes = lifted.cold_chunks().freed_bytes();
                 let value = T::from_collection(lifted).expect("the key's tag names the type");
                 let (bytes, expires_at_ms) = (value.allocated_bytes(), value.next_expiry_ms());
-                (value, ValueStorage::OutOfLine { location: at, bytes, expires_at_ms, labels })
+                (value, ValueStorage::OutOfLine { location: at, bytes, cold_bytes, expires_at_ms, labels })
             }
             Body::PackedHash { block } => {
                 (Arc::new(T::of_block(block).ok_or(DataError::WrongType)?), ValueStorage::Record)
@@ -248,10 +249,14 @@ impl<T: CollectionValue> Edit<'_, T> {
                     return true;
                 }
             }
-            Some(ValueStorage::OutOfLine { location: at, bytes, expires_at_ms: before_ms, labels }) => {
+            Some(ValueStorage::OutOfLine { location: at, bytes, cold_bytes, expires_at_ms: before_ms, labels }) => {
                 self.keyspace.database_mut(location).labels.change(key, labels.as_ref(), collection.labels());
                 self.keyspace.indexing.record_labelled(self.changed && labels.is_some());
                 let is_of_module = matches!(collection, Collection::Module(_));
+                self.keyspace.database_mut(location).account_cold(cold_bytes, collection.cold_chunks().freed_bytes());
+                if self.keyspace.is_tiered && after > bytes {
+                    self.keyspace.record_grown_queue(location, key, &collection);
+                }
                 self.keyspace.part_mut(location).put_back(at, collection);
                 let database = self.keyspace.database_mut(location);
                 if is_of_module {

@@ -8,7 +8,6 @@
 use crate::changes::undo_log::{Form, KeyToRestore, SavedMetadata, StartCounters};
 use crate::keyspace::{Found, KeyLocation, Keyspace};
 use crate::layout::part::{Partition, Stamp};
-use crate::layout::record::Body;
 use crate::layout::stored::{Content, NewBody};
 use crate::values::collection::Collection;
 use crate::{Database, Effects};
@@ -115,19 +114,18 @@ impl Keyspace {
         if self.undo_log.has(database, slot, hash, key) {
             return true;
         }
-        let Self { databases, undo_log, .. } = self;
+        let Self { databases, undo_log, loaded, .. } = self;
         let part = databases[database].as_ref().and_then(|found| found.part(slot, hash));
-        let found = part.and_then(|part| Some(Found { record: part.find(hash, key)?, part }));
-        let Some(Found { record, part }) = found else { return false };
-        let (form, bytes, value) = match record.body {
-            Body::Inline { bytes, raw } => (Form::Inline { raw }, bytes, None),
-            Body::PackedHash { block } => (Form::PackedHash, block, None),
-            Body::OutOfLine { location, .. } => (Form::OutOfLine, &[][..], Some(out_of_line(part, location))),
-            Body::Cold { location, .. } => match part.cold_value(location).content() {
-                Content::Inline { bytes, raw } => (Form::Inline { raw }, bytes, None),
-                Content::PackedHash { block } => (Form::PackedHash, block, None),
-                Content::OutOfLine(collection) => (Form::OutOfLine, &[][..], Some(collection.clone())),
-            },
+        let Some(found) = part.and_then(|part| Some(Found { record: part.find(hash, key)?, part, loaded })) else {
+            return false;
+        };
+        let record = found.record;
+        // An edit may have lifted the value out of its partition.
+        let lifted = record.location().map(|location| out_of_line(found.part, location));
+        let (form, bytes, value) = match lifted.as_ref().map_or_else(|| found.content(), Content::OutOfLine) {
+            Content::Inline { bytes, raw } => (Form::Inline { raw }, bytes, None),
+            Content::PackedHash { block } => (Form::PackedHash, block, None),
+            Content::OutOfLine(collection) => (Form::OutOfLine, &[][..], Some(collection.clone())),
         };
         let access_mark = record.access_mark();
         let was = SavedMetadata { revision: record.revision, expires_at_ms: record.expires_at_ms, access_mark, form };

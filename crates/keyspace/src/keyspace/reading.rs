@@ -55,9 +55,15 @@ impl Keyspace {
     /// Looks up a key for a read, and updates its LRU/LFU data. An expired key counts as absent.
     pub(crate) fn look_up(&self, context: &Context, key: &[u8]) -> Option<Found<'_>> {
         let location = self.location(context.database, key);
-        let found = self.peek_at(context, location, key)?;
+        let found = self.peek_at(context, location, key).filter(|found| self.may_read(context, *found))?;
         self.mark_access(context, location, found);
         Some(found)
+    }
+
+    /// Whether a read may go on to the value of a key: see [`crate::Loading`].
+    #[inline]
+    pub(crate) fn may_read(&self, context: &Context, found: Found<'_>) -> bool {
+        !self.is_tiered || self.admits_read(context, found)
     }
 
     /// Updates the LRU/LFU data of a key, unless the client has set NO-TOUCH. Consecutive lookups of one key count as
@@ -72,7 +78,7 @@ impl Keyspace {
     /// Finds a key, expired or not.
     pub(crate) fn find(&self, location: KeyLocation, key: &[u8]) -> Option<Found<'_>> {
         let part = self.part(location)?;
-        Some(Found { record: part.find(location.hash, key)?, part })
+        Some(self.found(part.find(location.hash, key)?, part))
     }
 
     /// The collection of type `T` at a key, for a command that only reads. `None`: no such key.
@@ -177,7 +183,7 @@ impl Keyspace {
 
     /// Like `value`, for a command that inspects the keyspace: the lookup does not count as an access.
     pub fn inspect_value(&self, context: &Context, key: &[u8]) -> Option<(Value, Option<u64>)> {
-        let found = self.inspect(context, key)?;
+        let found = self.inspect(context, key).filter(|found| self.may_read(context, *found))?;
         Some((found.to_value(), found.record.expires_at_ms))
     }
 }

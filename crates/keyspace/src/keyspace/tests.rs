@@ -241,7 +241,7 @@ fn a_frozen_state_stays() {
     assert_eq!(frozen.digest(), digest);
     assert_ne!(keyspace.digest(), digest);
     assert_eq!(frozen.keys().count(), 1000);
-    assert!(frozen.keys().all(|key| key.string.unwrap().to_bytes() == &b"old"[..]));
+    assert!(frozen.keys().all(|key| key.string().unwrap().to_bytes() == &b"old"[..]));
 }
 
 /// A slot with many keys is split into several partitions. All keys can still be found, in order, and a scan returns

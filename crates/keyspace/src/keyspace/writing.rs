@@ -119,6 +119,9 @@ impl Keyspace {
         let (out_of_line_bytes, field_expiry_ms) = (new.out_of_line_bytes(), new.next_expiry_ms());
         let (hash_key, expires_at_ms) = (self.settings.hash_key, stamp.expires_at_ms);
         let database = self.databases[location.database].get_or_insert_with(|| Box::new(Database::new()));
+        if out_of_line_bytes > 0 {
+            database.account_cold(0, new.cold_bytes());
+        }
         let labels = if let NewBody::OutOfLine(collection) = &new { collection.labels().cloned() } else { None };
         let module_bytes = if let NewBody::OutOfLine(collection) = &new { collection.module_bytes() } else { 0 };
         let put = database.part_or_new(location.slot, location.hash).put(stamp, location.hash, key, new);
@@ -137,6 +140,7 @@ impl Keyspace {
         database.account(location.slot, put.record_bytes.0, put.record_bytes.1 + out_of_line_bytes);
         if let Some(stored) = put.stored {
             database.account(location.slot, stored.allocated_bytes(), 0);
+            database.account_cold(stored.cold_bytes(), 0);
             self.discard_taken(stored.into());
         }
         put.replaced
@@ -172,6 +176,7 @@ impl Keyspace {
         database.large_values.change(location.slot, collection.map_or(0, Collection::module_bytes), 0);
         self.indexing.record_labelled(labels.is_some());
         database.account(location.slot, removed.bytes, 0);
+        database.account_cold(removed.cold_bytes, 0);
         self.record_touched(location, key);
         Some(removed)
     }

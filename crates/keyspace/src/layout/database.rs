@@ -25,6 +25,8 @@ pub struct Database {
     pub(crate) allocated_bytes: usize,
     /// The allocated bytes of each span, so that a span can move to another database without reading its keys.
     pub(crate) span_bytes: Vec<usize>,
+    /// The part of `allocated_bytes` that is not in memory.
+    pub(crate) cold_bytes: usize,
 }
 
 impl Database {
@@ -38,6 +40,7 @@ impl Database {
             large_values: LargeValues::default(),
             allocated_bytes: 0,
             span_bytes: vec![0; SPAN_COUNT],
+            cold_bytes: 0,
         }
     }
 
@@ -52,6 +55,7 @@ impl Database {
             large_values: LargeValues::default(),
             allocated_bytes: self.allocated_bytes,
             span_bytes: self.span_bytes.clone(),
+            cold_bytes: self.cold_bytes,
         }
     }
 
@@ -93,6 +97,11 @@ impl Database {
         debug_assert!(*span_bytes + after >= before, "what is freed was booked");
         *span_bytes = *span_bytes + after - before;
         self.allocated_bytes = self.allocated_bytes + after - before;
+    }
+
+    /// Records that the cold part of a value has changed from `before` to `after` bytes.
+    pub(crate) const fn account_cold(&mut self, before: usize, after: usize) {
+        self.cold_bytes = self.cold_bytes + after - before;
     }
 
     /// Updates the database after a key was written: counts the key if it is new, and splits its partition if that has

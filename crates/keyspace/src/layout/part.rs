@@ -12,6 +12,7 @@
 
 use siphasher::sip::SipHasher13;
 use slot::Slot;
+use triomphe::Arc;
 
 use crate::layout::fetch::LINE_BYTES;
 use crate::layout::record::{Body, Record};
@@ -69,6 +70,8 @@ pub(crate) struct Removed {
     pub(crate) revision: u64,
     /// The bytes of its record and of its out-of-line value.
     pub(crate) bytes: usize,
+    /// The part of `bytes` that was not in memory.
+    pub(crate) cold_bytes: usize,
 }
 
 impl Partition {
@@ -209,12 +212,14 @@ impl Partition {
         let index = self.index_of(hash, key)?;
         let record = self.records.get(index);
         let (expires_at_ms, revision, record_bytes) = (record.expires_at_ms, record.revision, record.allocated_bytes());
+        let mut cold_bytes = 0;
         let (value, out_of_line_bytes) = match record.body {
             Body::Inline { bytes, raw } => (Taken::Resident(Value::String(bytes.to_vec(), raw)), 0),
             Body::PackedHash { block } => (Taken::Resident(Value::Collection(Collection::of_block(block))), 0),
             Body::OutOfLine { location, .. } | Body::Cold { location, .. } => {
                 let stored = self.release(location);
                 let bytes = stored.allocated_bytes();
+                cold_bytes = stored.cold_bytes();
                 (stored.into(), bytes)
             }
         };
@@ -222,7 +227,7 @@ impl Partition {
         self.fingerprints.swap_remove(index);
         maybe_shrink(&mut self.fingerprints);
         maybe_shrink(&mut self.values);
-        Some(Removed { value, expires_at_ms, revision, bytes: record_bytes + out_of_line_bytes })
+        Some(Removed { value, expires_at_ms, revision, bytes: record_bytes + out_of_line_bytes, cold_bytes })
     }
 
     /// Counts the keys of this slot in the partition.
@@ -255,9 +260,23 @@ impl Partition {
     }
 
     /// The value of a [`Body::Cold`].
-    pub(crate) fn cold_value(&self, location: u32) -> &ColdValue {
+    pub(crate) fn cold_value(&self, location: u32) -> &Arc<ColdValue> {
         let Stored::Cold(cold) = self.stored(location) else { unreachable!("the body says that the value is cold") };
         cold
+    }
+
+    /// The bytes of a key and its value, whether that is resident or not.
+    pub(crate) fn key_bytes(&self, record: &StoredRecord<'_>) -> usize {
+        record.allocated_bytes() + record.place().map_or(0, |place| self.stored(place).allocated_bytes())
+    }
+
+    pub(crate) fn cold_values(&self) -> impl Iterator<Item = &ColdValue> {
+        self.values.iter().filter_map(|value| if let Some(Stored::Cold(cold)) = value { Some(&**cold) } else { None })
+    }
+
+    /// How much of the partition's values is not in memory.
+    pub(crate) fn cold_bytes(&self) -> usize {
+        self.values.iter().flatten().map(Stored::cold_bytes).sum()
     }
 
     /// The records whose values are out of line or cold. Reads no record of a partition that has none.

@@ -1,9 +1,8 @@
 //! The forms of a value in a partition: new, stored, borrowed and removed. Each may be resident or cold.
 
-use std::sync::OnceLock;
-
 use triomphe::Arc;
 
+use crate::cold::SpilledBytes;
 use crate::layout::record::Body;
 use crate::values::collection::{Collection, Value, ValueType};
 
@@ -31,41 +30,26 @@ impl<'a> Content<'a> {
     }
 }
 
-/// A value in a [`crate::SpillStore`]. Dropping it frees its room.
-pub trait SpilledValue: Send + Sync {
-    /// Returns the value, with its encoding and its order of iteration. It must panic if it cannot load the value,
-    /// because an error reply on one replica would make the replicas differ.
-    fn load(&self) -> Value;
-}
-
 /// What a partition keeps in place of a value.
 pub(crate) struct ColdValue {
     pub(crate) value_type: ValueType,
     /// What the key would take in addition if it were resident. `maxmemory` counts that.
     pub(crate) bytes: usize,
-    spilled: Box<dyn SpilledValue>,
-    loaded: OnceLock<Value>,
+    pub(crate) spilled: Box<dyn SpilledBytes>,
+    pub(crate) decode: fn(&[u8]) -> Value,
 }
 
 impl ColdValue {
-    pub(crate) fn new(value_type: ValueType, bytes: usize, spilled: Box<dyn SpilledValue>) -> Self {
-        Self { value_type, bytes, spilled, loaded: OnceLock::new() }
-    }
-
-    /// Whether a read has brought the value back into memory.
-    pub(crate) fn is_loaded(&self) -> bool {
-        self.loaded.get().is_some()
-    }
+    /// About what a cold value still takes in memory: its place, its handles, and the store's record of it.
+    const RESIDENT_BYTES: usize = 104;
 
     #[cold]
-    pub(crate) fn content(&self) -> Content<'_> {
-        Content::of(self.loaded.get_or_init(|| self.spilled.load()))
+    pub(crate) fn load(&self) -> Value {
+        (self.decode)(&self.spilled.read())
     }
 
-    /// Returns the value. Unlike [`Self::content`], it does not cache what it loads.
-    #[cold]
-    pub(crate) fn to_value(&self) -> Value {
-        self.loaded.get().cloned().unwrap_or_else(|| self.spilled.load())
+    const fn freed_bytes(&self) -> usize {
+        self.bytes.saturating_sub(Self::RESIDENT_BYTES)
     }
 }
 
@@ -88,6 +72,15 @@ impl NewBody<'_> {
             Self::Inline(..) | Self::PackedHash(_) => 0,
             Self::OutOfLine(collection) => collection.allocated_bytes(),
             Self::Cold(cold) => cold.bytes,
+        }
+    }
+
+    /// The part of [`Self::out_of_line_bytes`] that is not in memory.
+    pub(crate) fn cold_bytes(&self) -> usize {
+        match self {
+            Self::Inline(..) | Self::PackedHash(_) => 0,
+            Self::OutOfLine(collection) => collection.cold_chunks().freed_bytes(),
+            Self::Cold(cold) => cold.freed_bytes(),
         }
     }
 
@@ -129,6 +122,14 @@ impl Stored {
         }
     }
 
+    /// The part of [`Self::allocated_bytes`] that is not in memory.
+    pub(crate) fn cold_bytes(&self) -> usize {
+        match self {
+            Self::Resident(collection) => collection.cold_chunks().freed_bytes(),
+            Self::Cold(cold) => cold.freed_bytes(),
+        }
+    }
+
     /// The body of a record that refers to this value.
     pub(super) fn body(&self, location: u32) -> Body<'static> {
         match self {
@@ -160,7 +161,7 @@ impl Taken {
     pub(crate) fn into_value(self) -> Value {
         match self {
             Self::Resident(value) => value,
-            Self::Cold(cold) => cold.to_value(),
+            Self::Cold(cold) => cold.load(),
         }
     }
 }

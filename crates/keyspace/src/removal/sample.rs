@@ -31,7 +31,7 @@ pub(crate) struct Sampled<'a> {
 impl Sampled<'_> {
     /// The bytes that removing the key frees.
     pub(crate) fn bytes(&self) -> usize {
-        crate::keyspace::Found { record: self.record, part: self.part }.allocated_bytes()
+        self.part.key_bytes(&self.record)
     }
 }
 

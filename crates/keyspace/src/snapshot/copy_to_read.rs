@@ -15,6 +15,7 @@ impl Keyspace {
         copy.set_accesses(self.accesses());
         copy.set_expires_actively(self.expires_actively());
         copy.reported = self.reported;
+        copy.is_tiered = self.is_tiered;
         copy.served_slots.clone_from(&self.served_slots);
         copy.loaded_types.clone_from(&self.loaded_types);
         copy.indexing = self.indexing.frozen();

@@ -1,18 +1,18 @@
 //! A frozen view of the whole keyspace at one moment, and its digest.
 
-use std::borrow::Cow;
+use std::cell::OnceCell;
 
 use slot::Slot;
 use triomphe::Arc;
 
 use crate::changes::deletions::Deletions;
 use crate::digest::Digest;
-use crate::keyspace::{Found, Keyspace};
+use crate::keyspace::Keyspace;
 use crate::layout::database::Database;
 use crate::layout::part::{HashedRecord, Partition};
-use crate::layout::record::Record;
+use crate::layout::record::{Body, Record};
+use crate::layout::records::StoredRecord;
 use crate::layout::span::SlotSpan;
-use crate::layout::stored::Content;
 use crate::settings::Settings;
 use crate::values::strings::StringRef;
 use crate::{Collection, StreamValue, Value, ValueType};
@@ -44,21 +44,21 @@ pub(crate) struct FrozenSpan {
     pub(crate) span: Arc<SlotSpan>,
 }
 
-/// A key of a frozen state.
+/// A key of a frozen state. A cold value is loaded when it is asked for, and is dropped with the key.
 pub struct FrozenKey<'a> {
     /// The key's database. A number >= [`crate::DATABASE_COUNT`] marks an importing key, which no command sees. Only
     /// [`Keyspace::freeze_all`] includes such keys.
     pub database: usize,
     /// Its name.
     pub key: &'a [u8],
-    /// Its value if that is a string. Either `string` or `collection` is set.
-    pub string: Option<StringRef<'a>>,
-    /// Its value if that is a collection.
-    pub collection: Option<Cow<'a, Collection>>,
     /// When it expires, in ms since 1970.
     pub expires_at_ms: Option<u64>,
     /// The revision of the command that changed it last.
     pub revision: u64,
+    body: Body<'a>,
+    part: &'a Partition,
+    /// The value, if it is cold or a packed hash.
+    owned: OnceCell<Value>,
 }
 
 impl Frozen {
@@ -66,6 +66,11 @@ impl Frozen {
     /// neighbouring slots of one database.
     pub fn span_count(&self) -> usize {
         self.spans.len()
+    }
+
+    /// Drops the keys of a slot span, so that the view no longer keeps what the keyspace has changed or spilled there.
+    pub fn release_span(&mut self, index: usize) {
+        self.spans[index].span = Arc::new(SlotSpan::new());
     }
 
     /// The number of partitions in the slot span with this index. A partition holds about a hundred keys.
@@ -82,7 +87,12 @@ impl Frozen {
 
     fn keys_of<'a>(&self, database: usize, part: &'a Partition) -> impl Iterator<Item = FrozenKey<'a>> + use<'a> {
         let sorted = part.sorted_from(self.settings.hash_key, Slot::FIRST, 0).into_iter();
-        sorted.map(move |HashedRecord { record, .. }| FrozenKey::of(database, Found { record, part }))
+        sorted.map(move |HashedRecord { record, .. }| FrozenKey::of(database, record, part))
+    }
+
+    /// Announces that the values of a partition are about to be read, so that the disk can read the cold ones at once.
+    pub fn read_ahead(&self, index: usize, part: usize) {
+        self.spans[index].span.part_at(part).cold_values().for_each(|cold| cold.spilled.read_ahead());
     }
 
     /// Every key, in the order of the keyspace.
@@ -99,13 +109,11 @@ impl Frozen {
 
     /// As [`Self::find_stream`], for a type whose values are stored out of line.
     pub fn find_collection(&self, value_type: ValueType, test: impl Fn(&Collection) -> bool) -> Option<FrozenKey<'_>> {
-        let passes =
-            |found: Found<'_>| matches!(found.content_of(value_type), Ok(Content::OutOfLine(value)) if test(value));
+        let passes = |key: &FrozenKey<'_>| key.value_type() == value_type && key.collection().is_some_and(&test);
         let mut parts = self.spans.iter().flat_map(|held| held.span.parts_from(0).map(|part| (held.database, part)));
-        let (database, part) = parts.find(|(_, part)| part.places().any(|record| passes(Found { record, part })))?;
-        let sorted = part.sorted_from(self.settings.hash_key, Slot::FIRST, 0);
-        let found = sorted.into_iter().map(|key| Found { record: key.record, part }).find(|found| passes(*found))?;
-        Some(FrozenKey::of(database, found))
+        let (database, part) =
+            parts.find(|(_, part)| part.places().any(|record| passes(&FrozenKey::of(0, record, part))))?;
+        self.keys_of(database, part).find(passes)
     }
 
     /// Computes a digest of everything that a snapshot stores. Replicas that applied the same entries have the same
@@ -123,22 +131,55 @@ impl Frozen {
 }
 
 impl<'a> FrozenKey<'a> {
-    pub(crate) fn of(database: usize, found: Found<'a>) -> Self {
-        let collection = match found.content() {
-            Content::Inline { .. } => None,
-            Content::PackedHash { block } => Some(Cow::Owned(Collection::of_block(block))),
-            Content::OutOfLine(collection) => Some(Cow::Borrowed(collection)),
-        };
-        let Record { key, expires_at_ms, revision, .. } = *found.record;
-        Self { database, key, string: found.string().ok(), collection, expires_at_ms, revision }
+    pub(crate) fn of(database: usize, record: StoredRecord<'a>, part: &'a Partition) -> Self {
+        let Record { key, expires_at_ms, revision, body } = *record;
+        Self { database, key, expires_at_ms, revision, body, part, owned: OnceCell::new() }
+    }
+
+    fn value_type(&self) -> ValueType {
+        Record { key: self.key, revision: self.revision, expires_at_ms: None, body: self.body }.value_type()
+    }
+
+    /// Whether each of these keys reads its value from the disk again. A caller should not pause within the value.
+    pub const fn is_cold(&self) -> bool {
+        matches!(self.body, Body::Cold { .. })
+    }
+
+    /// Its value if that is a string.
+    pub fn string(&self) -> Option<StringRef<'_>> {
+        match self.body {
+            Body::Inline { bytes, raw } => Some(StringRef::Inline(bytes, raw)),
+            Body::PackedHash { .. } => None,
+            Body::Cold { .. } if let Value::String(bytes, raw) = self.owned() => Some(StringRef::Inline(bytes, *raw)),
+            _ if let Some(Collection::String(big)) = self.collection() => Some(StringRef::Big(big)),
+            _ => None,
+        }
+    }
+
+    /// Its value, unless that is a short string.
+    pub fn collection(&self) -> Option<&Collection> {
+        match self.body {
+            Body::Inline { .. } => None,
+            Body::OutOfLine { location, .. } => Some(self.part.value(location)),
+            _ if let Value::Collection(collection) = self.owned() => Some(collection),
+            _ => None,
+        }
+    }
+
+    fn owned(&self) -> &Value {
+        self.owned.get_or_init(|| match self.body {
+            Body::Cold { location, .. } => self.part.cold_value(location).load(),
+            Body::PackedHash { block } => Value::Collection(Collection::of_block(block)),
+            Body::Inline { .. } | Body::OutOfLine { .. } => unreachable!("such a value is borrowed"),
+        })
     }
 
     /// Returns the key's value in the form that [`Keyspace::restore_key`] takes. An out-of-line value is shared, not
     /// copied.
     pub fn to_value(&self) -> Value {
-        match (self.string, &self.collection) {
+        match (self.string(), self.collection()) {
             (Some(StringRef::Inline(bytes, raw)), _) => Value::String(bytes.to_vec(), raw),
-            (_, Some(collection)) => Value::Collection(Collection::clone(collection)),
+            (_, Some(collection)) => Value::Collection(collection.clone()),
             (_, None) => unreachable!("a value is a string or a collection"),
         }
     }
@@ -159,7 +200,7 @@ impl<'a> FrozenKey<'a> {
         digest.bytes(self.key);
         revision.into_iter().for_each(|revision| digest.number(revision));
         digest.number(self.expires_at_ms.map_or(0, |expires_at_ms| expires_at_ms.saturating_add(1)));
-        match (self.string, &self.collection) {
+        match (self.string(), self.collection()) {
             (Some(StringRef::Inline(bytes, raw)), _) => {
                 digest.number(u64::from(raw));
                 digest.bytes(bytes);

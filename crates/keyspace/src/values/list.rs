@@ -10,18 +10,22 @@
 mod chunk;
 mod chunked;
 mod limits;
+mod piece;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use crate::changes::edit::Edit;
+use crate::cold::queue::{ColdChunks, Queue};
 use crate::digest::Digest;
 use crate::settings::Settings;
 use crate::values::collection::{CollectionValue, ValueType, collection_variant};
 use chunk::Chunk;
 use chunked::Chunked;
 use limits::Limits;
+use piece::{Piece, PieceElements};
 
 /// A sequence of elements.
 #[derive(Clone)]
@@ -63,36 +67,49 @@ impl ListValue {
         matches!(self.body, Body::Packed(_))
     }
 
-    /// Every element, from either end.
-    pub fn elements(&self) -> impl DoubleEndedIterator<Item = &[u8]> + Clone {
-        self.chunks_of_body().flat_map(Chunk::elements)
+    /// Every element, from either end. Those of a cold chunk are copies.
+    pub fn elements(&self) -> impl DoubleEndedIterator<Item = Cow<'_, [u8]>> + Clone {
+        self.elements_by_chunk().flatten()
     }
 
     /// The elements by chunk, in order. A snapshot stores the chunk boundaries, because they decide when the list
     /// converts back to the packed encoding.
-    pub fn chunks(&self) -> impl Iterator<Item = impl Iterator<Item = &[u8]> + Clone> + Clone {
-        self.chunks_of_body().map(Chunk::elements)
+    pub fn chunks(&self) -> impl Iterator<Item = impl Iterator<Item = Cow<'_, [u8]>> + Clone> + Clone {
+        self.elements_by_chunk()
     }
 
     /// The total size that the list's chunks would have as Redis listpacks, in bytes.
     pub fn listpack_bytes(&self) -> usize {
-        self.chunks_of_body().map(Chunk::weight).sum()
+        self.packed().map_or(0, Chunk::weight) + self.pieces().map(Piece::weight).sum::<usize>()
     }
 
-    fn chunks_of_body(&self) -> impl DoubleEndedIterator<Item = &Chunk> + Clone {
-        let (packed, chunked) = match &self.body {
-            Body::Packed(chunk) => (Some(chunk), None),
-            Body::Chunked(chunked) => (None, Some(chunked)),
-        };
-        packed.into_iter().chain(chunked.into_iter().flat_map(|chunked| chunked.chunks()))
+    fn elements_by_chunk(&self) -> impl DoubleEndedIterator<Item = PieceElements<'_>> + Clone {
+        let packed = self.packed().map(|chunk| PieceElements::Resident(chunk.elements()));
+        packed.into_iter().chain(self.pieces().map(|piece| piece.elements_from(0)))
+    }
+
+    const fn packed(&self) -> Option<&Chunk> {
+        if let Body::Packed(chunk) = &self.body { Some(chunk) } else { None }
+    }
+
+    fn pieces(&self) -> impl DoubleEndedIterator<Item = &Piece> + Clone {
+        let chunked = if let Body::Chunked(chunked) = &self.body { Some(chunked) } else { None };
+        chunked.into_iter().flat_map(|chunked| chunked.chunks())
+    }
+
+    #[inline]
+    pub(crate) fn cold_chunks(&self) -> &ColdChunks {
+        if let Body::Chunked(chunked) = &self.body { &chunked.cold } else { ColdChunks::NONE }
+    }
+
+    /// `None` for a packed list.
+    pub(crate) fn as_queue(&mut self) -> Option<&mut dyn Queue> {
+        if let Body::Chunked(chunked) = &mut self.body { Some(&mut **chunked) } else { None }
     }
 
     /// Restores a list from a snapshot, with these chunks. `is_packed` decides the encoding, whatever the limits are
     /// now. `None`: a chunk is empty, or a packed list does not have exactly one chunk.
-    pub fn restore<'a, C>(is_packed: bool, chunks: impl Iterator<Item = C>) -> Option<Self>
-    where
-        C: Iterator<Item = &'a [u8]>,
-    {
+    pub fn restore(is_packed: bool, chunks: impl Iterator<Item = impl Iterator<Item: AsRef<[u8]>>>) -> Option<Self> {
         let mut chunked = Chunked::new();
         for elements in chunks {
             let mut chunk = Chunk::new();
@@ -102,29 +119,30 @@ impl ListValue {
             }
             chunked.push_chunk(chunk);
         }
-        match (is_packed, chunked.only_chunk()) {
-            (false, _) => Some(Self { body: Body::Chunked(Box::new(chunked)) }),
-            (true, Some(chunk)) => Some(Self { body: Body::Packed(chunk.clone()) }),
-            (true, None) => None,
-        }
+        let body = if is_packed {
+            Body::Packed(Chunk::clone(&*chunked.only_chunk()?))
+        } else {
+            Body::Chunked(Box::new(chunked))
+        };
+        Some(Self { body })
     }
 
     /// The elements of a range of indexes within the list.
-    pub fn range(&self, range: Range<usize>) -> impl Iterator<Item = &[u8]> + Clone {
+    pub fn range(&self, range: Range<usize>) -> impl Iterator<Item = Cow<'_, [u8]>> + Clone {
         let (packed, chunked) = match &self.body {
             Body::Packed(chunk) => (Some(chunk.elements_from(range.start)), None),
             Body::Chunked(chunked) => (None, Some(chunked.elements_from(range.start))),
         };
-        packed.into_iter().flatten().chain(chunked.into_iter().flatten()).take(range.len())
+        packed.into_iter().flatten().map(Cow::Borrowed).chain(chunked.into_iter().flatten()).take(range.len())
     }
 
     /// The element with this index, if there is one.
-    pub fn get(&self, index: usize) -> Option<&[u8]> {
+    pub fn get(&self, index: usize) -> Option<Cow<'_, [u8]>> {
         if index < self.len() { self.range(index..index + 1).next() } else { None }
     }
 
     /// The element at an end.
-    pub fn at_end(&self, end: ListEnd) -> Option<&[u8]> {
+    pub fn at_end(&self, end: ListEnd) -> Option<Cow<'_, [u8]>> {
         match end {
             ListEnd::Front => self.elements().next(),
             ListEnd::Back => self.elements().next_back(),
@@ -155,17 +173,12 @@ impl ListValue {
     }
 
     /// Adds elements at an end, one after the other.
-    pub fn push_all<'a>(
-        &mut self,
-        end: ListEnd,
-        elements: impl Iterator<Item = &'a [u8]> + Clone,
-        settings: &Settings,
-    ) {
+    pub fn push_all(&mut self, end: ListEnd, elements: impl Iterator<Item: AsRef<[u8]>> + Clone, settings: &Settings) {
         // As in Redis, the size of all new elements together decides whether the list converts to the chunked encoding.
         let (count, bytes) =
-            elements.clone().fold((0, 0), |(count, bytes), element| (count + 1, bytes + element.len()));
+            elements.clone().fold((0, 0), |(count, bytes), element| (count + 1, bytes + element.as_ref().len()));
         self.expect(count, bytes, settings);
-        elements.for_each(|element| self.add(end, element, settings));
+        elements.for_each(|element| self.add(end, element.as_ref(), settings));
     }
 
     /// Adds an element at an end.
@@ -232,7 +245,7 @@ impl ListValue {
 
     /// Moves an element from one end to the other, or back to the same one, and returns it. The list must not be empty.
     pub fn rotate(&mut self, from: ListEnd, to: ListEnd, settings: &Settings) -> Vec<u8> {
-        let element = self.at_end(from).expect("there is an element").to_vec();
+        let element = self.at_end(from).expect("there is an element").into_owned();
         self.keep_only(self.without(from, 1));
         // Convert to the packed encoding only after the push. Without a long element, the list might fit that encoding
         // for a moment.
@@ -295,7 +308,7 @@ impl ListValue {
             && let Some(chunk) = chunked.only_chunk()
             && !Limits::of(settings).are_exceeded_by(chunk.weight(), chunk.len())
         {
-            self.body = Body::Packed(chunk.clone());
+            self.body = Body::Packed(Chunk::clone(&chunk));
         }
     }
 
@@ -315,9 +328,9 @@ impl ListValue {
     fn maybe_pack(&mut self, settings: &Settings) {
         if let Body::Chunked(chunked) = &self.body
             && let Some(chunk) = chunked.only_chunk()
-            && Limits::of(settings).allow_packing(chunk)
+            && Limits::of(settings).allow_packing(&chunk)
         {
-            self.body = Body::Packed(chunk.clone());
+            self.body = Body::Packed(Chunk::clone(&chunk));
         }
     }
 }
@@ -347,7 +360,7 @@ impl CollectionValue for ListValue {
 
     fn digest(&self, digest: &mut Digest) {
         digest.number(u64::from(self.is_packed()));
-        for chunk in self.chunks_of_body() {
+        for chunk in self.packed().map(Cow::Borrowed).into_iter().chain(self.pieces().map(Piece::read)) {
             digest.number(chunk.len() as u64);
             chunk.elements().for_each(|element| digest.bytes(element));
         }

@@ -17,15 +17,20 @@
 mod chunk;
 mod group;
 mod id;
+mod piece;
 mod producers;
 #[cfg(test)]
 mod tests;
 mod tree;
 mod trim;
 
+use std::borrow::Cow;
+
 use triomphe::Arc;
 
 use crate::changes::effects::DISCARD_BYTES_MIN;
+use crate::cold::SpillStore;
+use crate::cold::queue::{ColdChunks, Queue, QueueChunk};
 use crate::digest::Digest;
 use crate::settings::Settings;
 use crate::structures::ordered::OrderedMap;
@@ -34,6 +39,7 @@ use chunk::Chunk;
 pub use chunk::StreamEntry;
 pub use group::{Pending, StreamConsumer, StreamGroup, StreamName};
 pub use id::StreamId;
+use piece::{Piece, ReadChunk};
 pub use producers::{IdempotentId, ProducerLimits, ProducerRecord, Producers};
 pub use trim::{References, Trim, TrimPlan, TrimTo};
 
@@ -55,6 +61,7 @@ pub struct StreamValue {
     producers: Option<Arc<Producers>>,
     /// The memory of the chunks, the consumer groups and the IDMP producer state, in bytes.
     allocated_bytes: usize,
+    cold: ColdChunks,
 }
 
 #[derive(Clone)]
@@ -63,11 +70,38 @@ struct ChunkRef {
     /// counting does not read the chunks.
     live: usize,
     bytes: usize,
-    chunk: Arc<Chunk>,
+    chunk: Arc<Piece>,
 }
 
 impl ChunkRef {
     const OVERHEAD_BYTES: usize = OrderedMap::<StreamId, Self>::PAIR_BYTES;
+
+    /// Call it before the chunk is removed or made resident.
+    fn forget_if_cold(&self, totals: &mut ColdChunks) {
+        if self.chunk.is_cold() {
+            totals.remove(self.bytes);
+        }
+    }
+}
+
+impl Queue for StreamValue {
+    /// The last chunk stays resident, because each new entry reads it.
+    fn position_count(&self) -> usize {
+        self.chunks.len().saturating_sub(1)
+    }
+
+    fn chunk_at(&self, rank: usize) -> QueueChunk {
+        let (_, link) = self.chunks.at(rank).expect("the rank of a chunk");
+        QueueChunk { positions: rank..rank + 1, bytes: link.bytes, is_cold: link.chunk.is_cold() }
+    }
+
+    fn spill_chunk(&mut self, rank: usize, store: &dyn SpillStore) -> bool {
+        let (&first, link) = self.chunks.at(rank).expect("the rank of a chunk");
+        let Some(spilled) = store.write(link.chunk.read().bytes()) else { return false };
+        self.cold.add(link.bytes);
+        self.chunks.value_mut(&first).expect("the chunk is there").chunk = Arc::new(Piece::Cold(spilled.into()));
+        true
+    }
 }
 
 impl StreamValue {
@@ -165,10 +199,11 @@ impl StreamValue {
             0 => ENTRY_BYTES_MAX,
             bytes_max => bytes_max.min(ENTRY_BYTES_MAX),
         };
-        let last = self.chunks.last().map(|(first, link)| (*first, &link.chunk));
         let entry_bytes = text_bytes(pairs.clone());
-        match last {
-            Some((first, chunk)) if chunk.has_capacity(entry_bytes, bytes_max, settings.stream_chunk_entries_max) => {
+        let has_capacity =
+            |chunk: &Chunk| chunk.has_capacity(entry_bytes, bytes_max, settings.stream_chunk_entries_max);
+        match self.chunks.last().map(|(first, link)| (*first, has_capacity(&link.chunk.read()))) {
+            Some((first, true)) => {
                 self.change_chunk(first, |chunk| chunk.push(first, id, pairs));
             }
             last => {
@@ -213,9 +248,12 @@ impl StreamValue {
 
     /// The chunks starting at index `position`, for a snapshot. Each item is the id under which the chunk is stored,
     /// and its bytes, which are Redis's listpack.
-    pub fn chunks_at(&self, position: usize) -> impl Iterator<Item = (StreamId, &[u8])> {
+    pub fn chunks_at(&self, position: usize) -> impl Iterator<Item = (StreamId, Cow<'_, [u8]>)> {
         let chunks = self.chunks.range(position.min(self.chunks.len())..self.chunks.len());
-        chunks.map(|(first, link)| (*first, link.chunk.bytes()))
+        chunks.map(|(first, link)| match link.chunk.read() {
+            ReadChunk::Resident(chunk) => (*first, Cow::Borrowed(chunk.bytes())),
+            ReadChunk::Loaded(chunk) => (*first, Cow::Owned(chunk.bytes().to_vec())),
+        })
     }
 
     /// A copy without the chunks whose entries are all deleted, which a trim can leave. `None` if there are none.
@@ -241,13 +279,14 @@ impl StreamValue {
         let (live, bytes) = (chunk.live(), ChunkRef::OVERHEAD_BYTES + chunk.allocated_bytes());
         self.length += live;
         self.allocated_bytes += bytes;
-        self.chunks.insert(first, ChunkRef { live, bytes, chunk: Arc::new(chunk) });
+        self.chunks.insert(first, ChunkRef { live, bytes, chunk: Arc::new(Piece::Resident(chunk)) });
     }
 
     fn remove_chunk(&mut self, first: StreamId) {
         if let Some(link) = self.chunks.remove(&first) {
             self.length -= link.live;
             self.allocated_bytes -= link.bytes;
+            link.forget_if_cold(&mut self.cold);
         }
     }
 
@@ -255,11 +294,17 @@ impl StreamValue {
     fn change_chunk(&mut self, first: StreamId, change: impl FnOnce(&mut Chunk)) {
         let link = self.chunks.value_mut(&first).expect("the chunk is there");
         let before = (link.live, link.bytes);
-        let chunk = Arc::make_mut(&mut link.chunk);
+        link.forget_if_cold(&mut self.cold);
+        let chunk = Arc::make_mut(&mut link.chunk).warm(link.bytes - ChunkRef::OVERHEAD_BYTES);
         change(chunk);
         (link.live, link.bytes) = (chunk.live(), ChunkRef::OVERHEAD_BYTES + chunk.allocated_bytes());
         self.length = self.length - before.0 + link.live;
         self.allocated_bytes = self.allocated_bytes - before.1 + link.bytes;
+    }
+
+    #[inline]
+    pub(crate) const fn cold_chunks(&self) -> &ColdChunks {
+        &self.cold
     }
 
     // Consumer groups.
@@ -442,7 +487,10 @@ impl CollectionValue for StreamValue {
     }
 
     fn allocated_bytes(&self) -> usize {
-        size_of::<Self>() + self.chunks.root_bytes() + self.groups.root_bytes() + self.allocated_bytes
+        size_of::<Self>() - size_of::<ColdChunks>()
+            + self.chunks.root_bytes()
+            + self.groups.root_bytes()
+            + self.allocated_bytes
     }
 
     /// The number of chunks matters as well as the size, because chunks may be small.
@@ -458,7 +506,7 @@ impl CollectionValue for StreamValue {
         digest.number(self.chunks.len() as u64);
         for (first, link) in self.chunks.iter() {
             digest.bytes(&first.to_bytes());
-            digest.bytes(link.chunk.bytes());
+            digest.bytes(link.chunk.read().bytes());
         }
         digest.bytes(&self.last_id.to_bytes());
         digest.bytes(&self.max_deleted_id.to_bytes());

@@ -140,7 +140,7 @@ impl Keyspace {
 
     /// What OBJECT ENCODING replies for a key.
     pub fn encoding(&self, context: &Context, key: &[u8]) -> Option<&'static str> {
-        let found = self.peek(context, key)?;
+        let found = self.peek(context, key).filter(|found| self.may_read(context, *found))?;
         Some(match found.content() {
             Content::Inline { bytes, raw } => StringRef::Inline(bytes, raw).encoding(),
             Content::PackedHash { .. } => HashValue::empty().encoding(),

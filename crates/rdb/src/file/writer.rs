@@ -11,7 +11,7 @@ use keyspace::{Collection, DATABASE_COUNT, Frozen, FrozenKey, Keyspace, SetEncod
 use super::{ABOUT, DATABASE, END, EXPIRETIME_MS, INDEX_FIELD, LIBRARY, MODULE_FIELD, SIZES};
 use crate::number::write_length;
 use crate::payload::{CHECKSUM, Definitions};
-use crate::save::{save_value, save_with_producers, without_empty_chunks};
+use crate::save::save_value;
 use crate::stream::redis8::needs_redis_8;
 use crate::string::{WriteString, write_compressed, write_string};
 use crate::write::{FieldTtls, ValueOutput, write_value};
@@ -207,9 +207,12 @@ impl FileWriter {
 
     /// Writes keys until the output has this length or no keys are left.
     fn fill(&mut self, out: &mut Vec<u8>, bytes_max: usize) {
-        let frozen = &self.contents.frozen;
+        let frozen = &mut self.contents.frozen;
         while self.next.span < frozen.span_count() {
             while self.next.part < frozen.part_count(self.next.span) {
+                if self.next.key == 0 && self.next.element == 0 {
+                    frozen.read_ahead(self.next.span, self.next.part);
+                }
                 for key in frozen.keys_of_part(self.next.span, self.next.part).skip(self.next.key) {
                     if out.len() >= bytes_max {
                         return;
@@ -234,6 +237,7 @@ impl FileWriter {
                 }
                 self.next = ResumePoint { span: self.next.span, part: self.next.part + 1, ..ResumePoint::default() };
             }
+            frozen.release_span(self.next.span);
             self.next = ResumePoint { span: self.next.span + 1, ..ResumePoint::default() };
         }
     }
@@ -265,18 +269,18 @@ fn write_key(
     }
     // In a file, the key's name goes between the value's type byte and the rest of the value.
     let type_at = output.out.len();
-    let is_of_module = matches!(key.collection.as_deref(), Some(Collection::Module(_)));
-    if !is_of_module && !is_big(key) && (output.field_ttls == FieldTtls::Valkey || !has_field_expiries(key)) {
-        let value = without_empty_chunks(key.to_value());
-        if let Some(now_ms) = producers_ms {
-            save_with_producers(output.out, &value, now_ms, string);
-        } else {
-            save_value(output.out, &value, string);
+    let is_of_module = matches!(key.collection(), Some(Collection::Module(_)));
+    let continued = if let Some(Collection::Stream(stream)) = key.collection() {
+        if key.is_cold() {
+            output.bytes_max = usize::MAX;
         }
-        insert_name(output.out, type_at, key.key, string);
-        return None;
-    }
-    let continued = write_value(key, from, output);
+        crate::stream::save_from(stream.without_empty_chunks().as_ref().unwrap_or(stream), from, producers_ms, output)
+    } else if !is_of_module && !is_big(key) && (output.field_ttls == FieldTtls::Valkey || !has_field_expiries(key)) {
+        save_value(output.out, &key.to_value(), string);
+        None
+    } else {
+        write_value(key, from, output)
+    };
     if from == 0 {
         insert_name(output.out, type_at, key.key, string);
     }
@@ -284,7 +288,7 @@ fn write_key(
 }
 
 fn has_field_expiries(key: &FrozenKey<'_>) -> bool {
-    matches!(key.collection.as_deref(), Some(Collection::Hash(hash)) if hash.expiring_count() > 0)
+    matches!(key.collection(), Some(Collection::Hash(hash)) if hash.expiring_count() > 0)
 }
 
 /// Inserts the name of a key into `out`, after the type byte of its value at `type_at`.
@@ -296,14 +300,10 @@ fn insert_name(out: &mut Vec<u8>, type_at: usize, name: &[u8], string: WriteStri
 }
 
 /// Whether the value is large enough to be written incrementally. That uses the snapshot encoding, so it excludes
-/// streams and packed sets, whose snapshot encoding Redis 7.0 cannot read.
+/// packed sets, whose snapshot encoding Redis 7.0 cannot read.
 fn is_big(key: &FrozenKey<'_>) -> bool {
-    key.collection.as_deref().is_some_and(|collection| {
-        let has_own_format = match collection {
-            Collection::Stream(_) => true,
-            Collection::Set(set) => set.set_encoding() == SetEncoding::Packed,
-            _ => false,
-        };
+    key.collection().is_some_and(|collection| {
+        let has_own_format = matches!(collection, Collection::Set(set) if set.set_encoding() == SetEncoding::Packed);
         !has_own_format && collection.allocated_bytes() > BIG_BYTES
     })
 }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use keyspace::{DATABASE_COUNT, Deleted, Deletions, Digest, Keyspace, PackedLimits, Settings};
+use keyspace::{DATABASE_COUNT, Deleted, Deletions, Digest, Keyspace, PackedLimits, Settings, SpillStore};
 
 use super::{
     DELETED_DATABASE, DELETED_KEY, END, FIRST_FORMAT, FORMAT, HAS_EXPIRY, IS_OF_INTEGERS, IS_PACKED, IS_RAW, KEY, MAGIC,
@@ -58,6 +58,16 @@ impl SnapshotReader {
     /// Creates a reader that expects the start of a snapshot.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// The keys that were read so far, so that the caller can spill them.
+    pub fn keyspace_mut(&mut self) -> Option<&mut Keyspace> {
+        self.restored.as_mut().map(|restored| &mut restored.keyspace)
+    }
+
+    /// If a list or stream is being read: spills its middle to `store`, if there is one, and returns its resident size.
+    pub fn spill_unfinished(&mut self, store: Option<&dyn SpillStore>) -> usize {
+        self.key.as_mut().map_or(0, |key| key.value.spill_unfinished(store))
     }
 
     /// Reads the next chunk of the snapshot. Must not be called again after an error.

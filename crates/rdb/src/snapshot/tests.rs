@@ -176,7 +176,7 @@ fn describe(keyspace: &Keyspace) -> Vec<String> {
     let frozen = keyspace.freeze_all();
     let descriptions = frozen.keys().map(|key| {
         let encoding =
-            key.collection.as_deref().map_or_else(|| key.string.map_or("", |text| text.encoding()), |c| c.encoding());
+            key.collection().map_or_else(|| key.string().map_or("", |text| text.encoding()), |c| c.encoding());
         format!("{} {:?} {:?} {} {encoding}", key.database, key.key, key.expires_at_ms, key.revision)
     });
     descriptions.collect()

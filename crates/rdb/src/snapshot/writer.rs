@@ -66,6 +66,9 @@ impl SnapshotWriter {
         while self.next.span < self.frozen.span_count() {
             let part_count = self.frozen.part_count(self.next.span);
             while self.next.part < part_count {
+                if self.next.key == 0 && self.next.element == 0 {
+                    self.frozen.read_ahead(self.next.span, self.next.part);
+                }
                 for key in self.frozen.keys_of_part(self.next.span, self.next.part).skip(self.next.key) {
                     if output.out.len() >= bytes_max {
                         return;
@@ -84,6 +87,7 @@ impl SnapshotWriter {
                 }
                 self.next = ResumePoint { span: self.next.span, part: self.next.part + 1, ..ResumePoint::default() };
             }
+            self.frozen.release_span(self.next.span);
             self.next = ResumePoint { span: self.next.span + 1, ..ResumePoint::default() };
         }
     }

@@ -14,8 +14,7 @@ use keyspace::{ProducerLimits, ProducerRecord, Producers, StreamValue};
 use super::{Form, Piece, pieces, read_id, write_behind_chunks, write_id};
 use crate::input::{Input, Read, bad};
 use crate::number::{read_length, write_length};
-use crate::string::{WriteString, read_string, write_string};
-use crate::value_type::STREAM_8_8;
+use crate::string::{read_string, write_string};
 
 /// Whether the format of Redis 7.0 would lose some state of a stream: non-default IDMP limits, idempotent ids that have
 /// not expired by `now_ms`, or entries that XNACK has released.
@@ -26,19 +25,12 @@ pub fn needs_redis_8(stream: &StreamValue, now_ms: u64) -> bool {
     stream.producers().is_some_and(is_in_use) || stream.groups().any(|(_, group)| group.released_count() > 0)
 }
 
-/// Writes a whole stream in the format of Redis 8.8. The function `string` writes its chunks, with or without
-/// compression.
-pub(crate) fn save(out: &mut Vec<u8>, stream: &StreamValue, now_ms: u64, string: WriteString) {
-    out.push(STREAM_8_8);
-    write_length(out, stream.chunk_count() as u64);
+/// Writes what follows the chunks of a stream, in the format of Redis 8.8.
+pub(super) fn save_behind_chunks(out: &mut Vec<u8>, stream: &StreamValue, now_ms: u64) {
     // The ids that XNACK has released. They are buffered, and written at the end of the current consumer group.
     let mut released = Vec::new();
-    for piece in pieces(stream, 0) {
+    for piece in pieces(stream, stream.chunk_count()) {
         match piece {
-            Piece::Chunk(first, listpack) => {
-                string(out, &first.to_bytes());
-                string(out, listpack);
-            }
             Piece::Group(..) => {
                 out.append(&mut released);
                 write_behind_chunks(out, &piece, Form::Redis8);

@@ -206,10 +206,11 @@ impl<'a> Task<'a> {
         for (span, part) in
             (0..keys.span_count()).flat_map(|span| (0..keys.part_count(span)).map(move |part| (span, part)))
         {
+            keys.read_ahead(span, part);
             for key in keys.keys_of_part(span, part) {
                 // The id keeps clients from choosing names that fill one bucket.
                 visit((keyspace::murmur64(key.key, *id) % KEY_BUCKETS as u64) as usize, &key);
-                bytes += KEY_BYTES + key.collection.as_ref().map_or(0, |value| value.allocated_bytes());
+                bytes += KEY_BYTES + key.collection().map_or(0, |value| value.allocated_bytes());
                 done_keys += 1;
             }
             if bytes >= SLICE_BYTES {

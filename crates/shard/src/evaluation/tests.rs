@@ -368,7 +368,7 @@ async fn neither_the_log_nor_a_snapshot_runs_the_code_of_a_library() {
     let (entries, _) = leader.commit().await;
     assert!(crate::scripts::renew_engine(), "the leader has used the VM of this thread");
     follower.follow(&entries).await;
-    let restored = crate::snapshot::decode(OneChunk(Some(follower.snapshot().await))).await.unwrap();
+    let restored = crate::snapshot::decode(OneChunk(Some(follower.snapshot().await)), |_| ()).await.unwrap();
     assert!(!crate::scripts::renew_engine(), "Lua has run");
     assert_eq!(restored.scripts.functions.libraries, libraries);
 }

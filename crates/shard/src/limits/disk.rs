@@ -58,6 +58,7 @@ pub struct DiskGauge {
     /// Whether `data_bytes_then` is only an estimate, because the snapshot was found on disk at startup. The next
     /// snapshot may then be much smaller than expected.
     is_estimate: AtomicBool,
+    is_spill_stuck: AtomicBool,
     /// The space that the next snapshots of the node's other replicas will need.
     pub(crate) others_bytes: AtomicU64,
 }
@@ -76,6 +77,7 @@ impl Default for DiskGauge {
             snapshot_bytes: AtomicU64::new(0),
             data_bytes_then: AtomicU64::new(0),
             is_estimate: AtomicBool::new(false),
+            is_spill_stuck: AtomicBool::new(false),
             others_bytes: AtomicU64::new(0),
         }
     }
@@ -86,6 +88,12 @@ impl DiskGauge {
     pub fn has_space(&self, command_bytes: usize) -> bool {
         let bytes = command_bytes as u64 + self.expected_bytes.load(Ordering::Relaxed);
         self.data_growth_bytes.load(Ordering::Relaxed) > COMMAND_AMPLIFICATION * bytes
+            && !self.is_spill_stuck.load(Ordering::Relaxed)
+    }
+
+    /// Records whether values must go to the disk and cannot. The data may not grow then.
+    pub(crate) fn record_spill(&self, is_stuck: bool) {
+        self.is_spill_stuck.store(is_stuck, Ordering::Relaxed);
     }
 
     /// Whether the log has space for commands of this length, which may already be included in `expected_bytes`.

@@ -46,6 +46,7 @@ fn conversion_bytes(settings: &Settings) -> u64 {
 pub struct Headroom {
     node: Arc<NodeMemory>,
     data_bytes: AtomicU64,
+    cold_bytes: AtomicU64,
     /// This shard's part of [`NodeMemory::snapshot_bytes`].
     snapshot_bytes: AtomicU64,
     /// What this shard's commands in flight have reserved.
@@ -68,6 +69,7 @@ impl Headroom {
         Self {
             node,
             data_bytes: AtomicU64::new(0),
+            cold_bytes: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(0),
             reserved_bytes: AtomicU64::new(0),
             follower_capacity_bytes: AtomicU64::new(UNKNOWN),
@@ -214,6 +216,17 @@ impl Headroom {
         self.node.record_data(self.data_bytes.swap(data_bytes, Relaxed), data_bytes);
     }
 
+    /// Records how much of the shard's data is not in memory.
+    pub(crate) fn record_cold(&self, cold_bytes: u64) {
+        self.node.record_cold(self.cold_bytes.swap(cold_bytes, Relaxed), cold_bytes);
+    }
+
+    /// The part of the shard's data that is not in memory.
+    #[inline]
+    pub fn cold_bytes(&self) -> u64 {
+        self.cold_bytes.load(Relaxed)
+    }
+
     /// Keeps memory free for the shard's largest value of a module's type. To save or load it, a node holds all its
     /// fields twice, and one field a third time. The same goes for the metadata: scripts, functions and users.
     pub(crate) fn reserve_for_snapshots(&self, value_bytes: u64, metadata_bytes: u64) {
@@ -273,6 +286,7 @@ impl Headroom {
 impl Drop for Headroom {
     fn drop(&mut self) {
         self.record(0);
+        self.record_cold(0);
         self.reserve_for_snapshots(0, 0);
     }
 }

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! Measuring the process takes system calls. So a node measures its *capacity* every second, and whenever its data has
-//! changed by a part of the headroom. In between, the headroom follows the size of the data.
+//! changed by a part of the headroom. In between, the headroom follows the size of the data. Cold values count
+//! as data, so spilling raises the capacity.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -59,6 +60,8 @@ pub struct NodeMemory {
     snapshot_bytes: AtomicU64,
     limit_bytes: AtomicU64,
     data_bytes: AtomicU64,
+    /// The part of `data_bytes` that is not in memory.
+    cold_bytes: AtomicU64,
     /// `data_bytes` at the last measurement.
     measured_data_bytes: AtomicU64,
     /// By how much search indexes have grown since the last measurement.
@@ -87,6 +90,7 @@ impl Default for NodeMemory {
             snapshot_bytes: AtomicU64::new(0),
             limit_bytes: AtomicU64::new(0),
             data_bytes: AtomicU64::new(0),
+            cold_bytes: AtomicU64::new(0),
             measured_data_bytes: AtomicU64::new(0),
             index_growth_bytes: AtomicU64::new(0),
             reserved_bytes: AtomicU64::new(0),
@@ -101,7 +105,7 @@ impl Default for NodeMemory {
 }
 
 impl NodeMemory {
-    /// Sets the function that measures the process, and calls it. Its argument is the size of all data.
+    /// Sets the function that measures the process, and calls it. Its argument is the size of all resident data.
     pub fn set_probe(&self, probe: fn(u64) -> Option<MemorySample>) {
         self.probe.get_or_init(|| probe);
         self.measure();
@@ -111,7 +115,7 @@ impl NodeMemory {
     pub fn measure(&self) -> Option<MemorySample> {
         let measuring = self.measuring.try_lock();
         let data_bytes = self.data_bytes.load(Relaxed);
-        let sample = self.probe.get()?(data_bytes)?;
+        let sample = self.probe.get()?(data_bytes.saturating_sub(self.cold_bytes.load(Relaxed)))?;
         if measuring.is_some() {
             self.limit_bytes.store(sample.limit_bytes, Relaxed);
             self.measured_data_bytes.store(data_bytes, Relaxed);
@@ -180,6 +184,12 @@ impl NodeMemory {
         if old_bytes != new_bytes {
             let all_bytes = replace_part(&self.data_bytes, old_bytes, new_bytes);
             self.maybe_measure(all_bytes.abs_diff(self.measured_data_bytes.load(Relaxed)));
+        }
+    }
+
+    pub(super) fn record_cold(&self, old_bytes: u64, new_bytes: u64) {
+        if old_bytes != new_bytes {
+            replace_part(&self.cold_bytes, old_bytes, new_bytes);
         }
     }
 

@@ -34,6 +34,8 @@ pub trait ReplicaHost: Send + Sync + 'static {
     fn eviction_effort(&self) -> (u64, u64);
     /// `repl-backlog-size`.
     fn backlog_bytes(&self) -> u64;
+    /// `maxmemory-resident`.
+    fn resident_bytes_max(&self) -> u64;
     /// `raft-max-inflight-entries`.
     fn in_flight_max(&self) -> u32;
     /// `replica-reads linearizable`.

@@ -24,6 +24,7 @@ pub(super) fn measure(node: &impl ReplicaHost, shard: &Shard, group: &Group) {
     if let Some(disk) = node.disk_space() {
         shard.limits.disk.measure(disk, data_bytes(shard));
         group.limit_log(shard.limits.disk.log_bytes_max());
+        shard.limits.disk.record_spill(shard.limits.residency.node.is_stuck());
     }
 }
 

@@ -143,7 +143,7 @@ impl Limits {
         match bytes {
             0 => None,
             _ if !self.memory.can_hold(bytes) => Some(OVER_MAXMEMORY),
-            _ if bytes > self.headroom.free_bytes() => Some(OVER_HEADROOM),
+            _ if self.residency.node.memory_for(bytes) > self.headroom.free_bytes() => Some(OVER_HEADROOM),
             _ => (self.disk.data_growth_bytes.load(Ordering::Relaxed) <= bytes).then_some(DISK_FULL),
         }
     }

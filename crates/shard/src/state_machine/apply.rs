@@ -26,7 +26,7 @@ use super::item_hooks::ItemHooks;
 use super::reclaim::Reclaim;
 use super::rules::{self, acknowledge};
 use super::turn::{EntryPosition, Turn};
-use super::{Job, OnSettings, check, eviction, import, items, slot_migration, users};
+use super::{Job, OnSettings, check, eviction, import, items, load_ahead, slot_migration, users};
 use crate::batch::Batch;
 use crate::check::digest::{DigestSender, Digester};
 use crate::entry::{EntryKind, IMPORT_FORMAT, Reader, SCRIPTS_FORMAT, SLOT_MIGRATION_FORMAT, USERS_FORMAT};
@@ -224,6 +224,9 @@ impl Apply {
 
     fn apply_entries(&mut self, mut entries: Vec<CommittedEntry<BatchOwner>>) {
         self.shard.adopt_orphans(&mut entries);
+        if self.shard.limits.headroom.cold_bytes() > 0 {
+            load_ahead::load_for_entries(&self.shard, entries.iter().filter_map(|entry| entry.payload.as_deref()));
+        }
         let (shard, clock, reclaim) = (Arc::clone(&self.shard), self.clock.clone(), self.reclaim.clone());
         let hooks = Arc::clone(&self.hooks);
         self.apply_in(Turn::new(&shard, &clock, &reclaim, &hooks), entries);
@@ -340,7 +343,13 @@ impl Apply {
     fn publish(&self) {
         let data = self.shard.data.blocking().read();
         self.shard.applied.publish(&data);
-        let headroom = &self.shard.limits.headroom;
+        let (headroom, residency) = (&self.shard.limits.headroom, &self.shard.limits.residency);
+        if data.is_tiered() || headroom.cold_bytes() > 0 {
+            headroom.record_cold(data.cold_bytes() as u64);
+            if residency.record(data.resident_bytes() as u64) {
+                residency.wake();
+            }
+        }
         headroom.record_indexing_factor(search::indexing_factor(&data));
         headroom.record_encodings(data.settings());
         let metadata_bytes = data.scripts.stored_bytes() + self.settings.users.payload.len();

@@ -5,9 +5,9 @@
 //! request and in the caches of scripts and callers. Later items depend on all of these.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
-use keyspace::{Keyspace, SpillStore};
+use keyspace::{Keyspace, Spill};
 
 use crate::crash_marker::CrashMarker;
 use crate::entry::item_id::ItemId;
@@ -20,7 +20,7 @@ pub(super) const SKIPPED: &str = "ERR an operator has skipped this command";
 pub(super) struct ItemHooks {
     pub(super) marker: OnceLock<Box<dyn CrashMarker>>,
     pub(super) skipped: OnceLock<BTreeSet<ItemId>>,
-    pub(super) spills_all_to: OnceLock<Arc<dyn SpillStore>>,
+    pub(super) spills_all_to: OnceLock<Spill>,
 }
 
 /// The item that apply is running.
@@ -45,8 +45,8 @@ impl<'a> ItemCursor<'a> {
 
     #[inline]
     pub(super) fn maybe_spill_all(&self, keyspace: &mut Keyspace) {
-        if let Some(store) = self.hooks.spills_all_to.get() {
-            keyspace.spill_all(&**store);
+        if let Some(spill) = self.hooks.spills_all_to.get() {
+            keyspace.spill_all(spill);
         }
     }
 

@@ -5,6 +5,9 @@ dir /data/cairn
 admin-port 7379
 http-port 9121
 maxmemory {{ include "cairn.argument" .Values.maxmemory }}
+{{- if .Values.maxmemoryResident }}
+maxmemory-resident {{ include "cairn.argument" .Values.maxmemoryResident }}
+{{- end }}
 include /etc/cairn/members.conf
 {{- if .Values.proxy.enabled }}
 proxy-port 6380
@@ -24,7 +27,7 @@ tls-http {{ include "cairn.argument" (not .Values.tls.authClients) }}
 {{- fail "tls.authClients needs tls.secretName" }}
 {{- end }}
 {{- $reserved := list "admin-port" "availability-zone" "cairn-host" "cluster-announce-ip" "cluster-enabled" "cluster-port" "cluster-replicas"
-      "cluster-secret" "dir" "http-port" "initial-members" "maxmemory" "port" "proxy-port" "requirepass" "tls-admin" "tls-auth-clients"
+      "cluster-secret" "dir" "http-port" "initial-members" "maxmemory" "maxmemory-resident" "port" "proxy-port" "requirepass" "tls-admin" "tls-auth-clients"
       "tls-cluster" "tls-http" "tls-port" "tls-proxy" }}
 {{- range $name, $value := .Values.config }}
 {{- if has $name $reserved }}{{ fail (printf "config.%s cannot be set: the chart derives that directive from its other values" $name) }}{{ end }}

@@ -306,7 +306,11 @@ fn elements<'a>(
     Ok(match value_type {
         ValueType::List => {
             let list = keyspace.read::<ListValue>(context, key)?.expect(missing);
-            list.range(range(list.len())?).map(Cow::Borrowed).collect()
+            // The elements of a cold chunk are copies.
+            let counted = |element: Text<'a>| {
+                context.allocate(if let Cow::Owned(copy) = &element { copy.len() } else { 0 }).map(|()| element)
+            };
+            list.range(range(list.len())?).map(counted).collect::<Result<_, _>>()?
         }
         ValueType::SortedSet => {
             let set = keyspace.read::<SortedSetValue>(context, key)?.expect(missing);

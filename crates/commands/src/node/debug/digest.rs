@@ -67,7 +67,7 @@ impl Fingerprint {
         match value {
             Value::String(bytes, _) => self.mix(bytes),
             Value::Collection(Collection::String(big)) => self.mix_pieces(big.pieces()),
-            Value::Collection(Collection::List(list)) => list.elements().for_each(|element| self.mix(element)),
+            Value::Collection(Collection::List(list)) => list.elements().for_each(|element| self.mix(&element)),
             Value::Collection(Collection::Set(set)) => set.iter().for_each(|member| self.xor(&member)),
             Value::Collection(Collection::SortedSet(set)) => {
                 set.by_position().for_each(|(member, score)| self.pair(member, format_digits(score).as_bytes()));

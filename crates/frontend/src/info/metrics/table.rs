@@ -178,6 +178,41 @@ const MEMORY: &[Metric] = &[
         "Memory that each of these shards may still allocate; on its leader, the least of all voters.",
         Labelled("shard", |node| by_shard(node, |replica| replica.shard.limits.headroom.free_bytes())),
     ),
+    gauge(
+        "cairn_shard_cold_bytes",
+        "The part of the data of each of these shards that is in the spill file, and not in memory.",
+        Labelled("shard", |node| by_shard(node, |replica| replica.shard.limits.headroom.cold_bytes())),
+    ),
+    gauge(
+        "cairn_resident_bytes",
+        "The data of all shards that the node has in memory.",
+        Always(|node| node.resident_and_cold_bytes().0 as f64),
+    ),
+    gauge(
+        "cairn_resident_limit_bytes",
+        "The node's maxmemory-resident; 0 means no limit.",
+        Always(|node| node.config.current().resident_bytes_max as f64),
+    ),
+    gauge(
+        "cairn_spill_file_bytes",
+        "The length of the spill file.",
+        Always(|node| node.stats.tiering.stats().file_bytes as f64),
+    ),
+    counter(
+        "cairn_spills_total",
+        "Values and chunks that were written to the spill file.",
+        Always(|node| node.stats.tiering.stats().write_count as f64),
+    ),
+    counter(
+        "cairn_cold_loads_total",
+        "Values and chunks that were read from the spill file, also for snapshots.",
+        Always(|node| node.stats.tiering.stats().read_count as f64),
+    ),
+    counter(
+        "cairn_cold_load_seconds_total",
+        "The time that those reads have taken.",
+        Always(|node| node.stats.tiering.stats().read_ns as f64 / 1e9),
+    ),
 ];
 
 const COMMANDS: &[Metric] = &[

@@ -100,6 +100,7 @@ fn shards(node: &Service, lines: &mut Lines) {
     lines.add("cairn_led_bytes", led);
     lines.add("cairn_followed_bytes", followed);
     lines.add("cairn_hidden_bytes", hidden);
+    tiering(node, lines);
     if let Some(sample) = node.stats.memory.measure() {
         lines.add("cairn_node_memory_limit_bytes", sample.limit_bytes);
         lines.add("cairn_node_memory_limit_source", sample.source);
@@ -107,6 +108,28 @@ fn shards(node: &Service, lines: &mut Lines) {
         lines.add("cairn_node_snapshot_reserve_bytes", node.stats.memory.snapshot_bytes());
         lines.add("cairn_shard_headroom_bytes", home.shard.limits.headroom.free_bytes());
     }
+}
+
+impl Service {
+    /// How much of the data of this node's replicas is in memory, and how much is not.
+    pub(crate) fn resident_and_cold_bytes(&self) -> (u64, u64) {
+        let replicas = self.control.replicas();
+        let sum = |bytes: fn(&Shard) -> u64| replicas.iter().map(|replica| bytes(&replica.shard)).sum::<u64>();
+        let cold_bytes = sum(|shard| shard.limits.headroom.cold_bytes());
+        (sum(|shard| shard.applied.data_bytes()).saturating_sub(cold_bytes), cold_bytes)
+    }
+}
+
+/// Adds the fields about `maxmemory-resident`, for all shards of this node.
+fn tiering(node: &Service, lines: &mut Lines) {
+    let ((resident_bytes, cold_bytes), stats) = (node.resident_and_cold_bytes(), node.stats.tiering.stats());
+    lines.add("cairn_maxmemory_resident", node.config.current().resident_bytes_max);
+    lines.add("cairn_resident_bytes", resident_bytes);
+    lines.add("cairn_cold_bytes", cold_bytes);
+    lines.add("cairn_spill_file_bytes", stats.file_bytes);
+    lines.add("cairn_spills", stats.write_count);
+    lines.add("cairn_cold_loads", stats.read_count);
+    lines.add("cairn_cold_load_usec", stats.read_ns / 1000);
 }
 
 /// Adds the shard's fields about scripts and functions.

@@ -12,8 +12,8 @@
 //! stores the effect. A replica that cannot propose replies at once and stores nothing.
 
 use commands::{Flags, Growth, NOT_SERVED, Spec};
-use keyspace::Context;
-use resp::Arguments;
+use keyspace::{Context, Keyspace};
+use resp::{Arguments, Reply};
 use shard::Marker;
 
 use crate::session::context::CommandContext;
@@ -71,15 +71,17 @@ impl Session {
             if let Some(next) = self.try_query(spec, arguments, keyspace, &context, &mut exchange.reply) {
                 return next;
             }
-        } else if spec.flags.contains(Flags::FAST) {
-            commands::run_read(spec, keyspace, arguments, &context, &mut exchange.reply);
-        } else if !commands::try_brief_read(spec, keyspace, arguments, &mut context, &mut exchange.reply) {
+        } else if !run_if_brief(spec, keyspace, arguments, &mut context, &mut exchange.reply)
+            // At a cold value, only the apply thread can tell whether the client has to block.
+            && (wait.is_none() || !context.has_met_cold_value.get())
+        {
             return self.defer_slow_read((spec, arguments), keyspace, context, (right, scanned.is_some()), exchange);
         }
         let is_due = context.expired_by_wall_clock.get();
         // Only an entry may make a key disappear.
         let needs_clock = is_due && right == ReadRight::Fresh && scanned.is_none();
-        let needs_apply = is_due || wait.is_some() && commands::is_null(exchange.reply.since(mark));
+        let has_no_data = || context.has_met_cold_value.get() || commands::is_null(exchange.reply.since(mark));
+        let needs_apply = is_due || wait.is_some() && has_no_data();
         if needs_clock || needs_apply && is_behind_script(&self.node, &self.replica) {
             exchange.reply.rollback(mark);
             return if needs_clock { Next::LogClock } else { self.wait_for_script(exchange) };
@@ -93,13 +95,8 @@ impl Session {
                 return self.reply_with_marker(Marker::Resend(&fixed), false, exchange);
             }
             self.tracking.record_read(&self.node, &self.client, spec, arguments, &context);
-            return self.defer_read(
-                spec,
-                arguments,
-                wait.timeout,
-                right != ReadRight::Linearizable,
-                &mut exchange.reply,
-            );
+            let is_follower = right != ReadRight::Linearizable;
+            return self.defer_read(spec, arguments, wait.timeout, is_follower, &mut exchange.reply);
         }
         self.finish_read((spec, arguments), &context, (right, scanned.is_some()), mark, exchange)
     }
@@ -192,6 +189,22 @@ impl Session {
         }
         Next::Command
     }
+}
+
+/// Runs a read on this thread. Returns false, and writes no reply, if it is slow or needs a cold value.
+#[inline]
+fn run_if_brief(
+    spec: &Spec,
+    keyspace: &Keyspace,
+    arguments: Arguments<'_>,
+    context: &mut Context,
+    reply: &mut Reply,
+) -> bool {
+    if spec.flags.contains(Flags::FAST) && !keyspace.is_tiered() {
+        commands::run_read(spec, keyspace, arguments, context, reply);
+        return true;
+    }
+    commands::try_brief_read(spec, keyspace, arguments, context, reply)
 }
 
 /// Stages a read: apply runs it after the writes that were staged before.

@@ -1,12 +1,12 @@
-//! Runs a slow read on a frozen view and a thread of its own, so that it delays neither the writes of its shard nor the
-//! other clients of its I/O thread.
+//! Runs a slow read, or one of cold values, on a frozen view and a thread of its own. So it delays neither the writes of
+//! its shard nor the other clients of its I/O thread.
 //!
 //! The reads of all these threads share the node's free memory. A read that needs more than its share runs again, alone.
 
 use std::sync::Arc;
 
 use commands::Spec;
-use keyspace::{Context, Keyspace};
+use keyspace::{Context, Keyspace, Loading};
 use resp::{ArgumentRanges, Arguments, ErrorLine, Protocol, Reply, parse_stored};
 use shard::ViewGuard;
 
@@ -86,6 +86,7 @@ impl Session {
                 Err(why) => return exchange.reply.error(why),
             }
         };
+        self.keep_loaded(&mut read.keyspace);
         let mark = exchange.reply.mark();
         if reply.has_overflowed() {
             exchange.reply.overflow();
@@ -102,6 +103,15 @@ impl Session {
         self.finish_read(call, &read.context, (read.right, read.is_scan), mark, exchange);
     }
 
+    /// Makes the cold values resident that a read has loaded into its copy.
+    fn keep_loaded(&self, copy: &mut Keyspace) {
+        let (shard, loaded) = (&self.replica.shard, copy.take_loaded());
+        if let Some(data) = (!loaded.is_empty()).then(|| shard.data.try_read()).flatten() {
+            data.add_loaded(&loaded);
+            shard.limits.residency.wake();
+        }
+    }
+
     /// Returns the read, and its reply unless it must run alone.
     async fn run_on_thread(
         &self,
@@ -112,6 +122,7 @@ impl Session {
         let (turn_count, divisor) = if is_alone { (THREADS_MAX, 1) } else { (1, THREADS_MAX as usize) };
         let turns = Arc::clone(&self.node.queries.turns).acquire_many_owned(turn_count).await;
         let shard = &self.replica.shard;
+        read.context.loading = Loading::WithinMemory;
         read.context.working_bytes_max = shard.limits.working_bytes_max() / divisor;
         let mut reply = self.node.stats.memory.new_reply(protocol);
         let share_bytes = (shard.limits.reply_bytes_max() / divisor).min(SHARE_BYTES_MAX);

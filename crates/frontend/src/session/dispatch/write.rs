@@ -54,6 +54,9 @@ impl Session {
             exchange.reply.error(why);
             return Next::Command;
         }
+        if let Some(next) = self.maybe_load_ahead(spec, arguments, exchange) {
+            return next;
+        }
         if let Some(wait) = spec.waits.and_then(|_| commands::wait_of(spec, arguments)) {
             let next = self.stage_blocking(spec, arguments, wait.timeout, exchange);
             if let Next::Deferred(_) = next {

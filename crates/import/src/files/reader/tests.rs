@@ -56,7 +56,7 @@ fn elements(value: &Value) -> Vec<String> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let mut all: Vec<String> = match value {
         Value::String(bytes, _) => vec![text(bytes)],
-        Value::Collection(Collection::List(list)) => return list.elements().map(text).collect(),
+        Value::Collection(Collection::List(list)) => return list.elements().map(|element| text(&element)).collect(),
         Value::Collection(Collection::Set(set)) => set.iter().map(|member| text(&member)).collect(),
         Value::Collection(Collection::SortedSet(set)) => {
             set.by_position().map(|(member, score)| format!("{score} {}", text(member))).collect()

@@ -260,6 +260,12 @@ impl<C: SpineChunk> Spine<C> {
         result
     }
 
+    /// Replaces a chunk by one with the same count, size and search key.
+    pub(crate) fn replace(&mut self, at: ChunkPosition, chunk: C) {
+        debug_assert!(weigh(&chunk) == weigh(self.chunk(at)));
+        Arc::make_mut(&mut self.groups[at.group].links)[at.link].chunk = Arc::new(chunk);
+    }
+
     /// Inserts a non-empty chunk after the chunk `at`, or at the front if `at` is `None`. Returns the new chunk's
     /// position.
     pub(crate) fn insert_after(&mut self, at: Option<ChunkPosition>, chunk: C) -> ChunkPosition {

@@ -28,6 +28,17 @@ impl Chunk {
         Self { block: Vec::new(), count: 0, weight: EMPTY_LISTPACK_BYTES }
     }
 
+    /// Reverses [`Self::block`]. The block gets this capacity.
+    pub(super) fn from_parts(mut block: Vec<u8>, capacity: usize, count: usize, weight: usize) -> Self {
+        block.shrink_to(capacity);
+        block.reserve_exact(capacity - block.len());
+        Self { block, count, weight }
+    }
+
+    pub(super) fn block(&self) -> &[u8] {
+        &self.block
+    }
+
     pub(super) fn len(&self) -> usize {
         self.count
     }
@@ -50,7 +61,7 @@ impl Chunk {
     }
 
     /// Returns the byte offset of the element at `index`, which must be at most `len()`. Scans from the nearer end.
-    fn offset(&self, index: usize) -> usize {
+    pub(super) fn offset(&self, index: usize) -> usize {
         let mut elements = self.elements();
         if index <= self.count / 2 {
             (0..index).for_each(|_| {
@@ -189,6 +200,18 @@ fn listpack_bytes_of(element: &[u8]) -> usize {
 #[derive(Clone)]
 pub(super) struct Elements<'a> {
     block: &'a [u8],
+}
+
+impl<'a> Elements<'a> {
+    /// `block` must consist of whole elements.
+    pub(super) const fn of(block: &'a [u8]) -> Self {
+        Self { block }
+    }
+
+    /// The length of the elements that are left.
+    pub(super) const fn bytes(&self) -> usize {
+        self.block.len()
+    }
 }
 
 impl<'a> Iterator for Elements<'a> {

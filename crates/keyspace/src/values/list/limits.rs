@@ -31,10 +31,9 @@ impl Limits {
         weight > self.weight_max || count > self.count_max
     }
 
-    /// Whether one more element fits into a chunk.
-    pub(super) fn allow_insert(&self, chunk: &Chunk, element: &[u8]) -> bool {
-        let weight = chunk.weight() + element.len() + ELEMENT_OVERHEAD_BYTES;
-        !self.are_exceeded_by(weight, chunk.len() + 1)
+    /// Whether one more element fits into a chunk of this weight and count.
+    pub(super) fn allow_insert(&self, weight: usize, count: usize, element: &[u8]) -> bool {
+        !self.are_exceeded_by(weight + element.len() + ELEMENT_OVERHEAD_BYTES, count + 1)
     }
 
     /// Whether a list of this single chunk is small enough to be packed again. The threshold is half of the limit, so

@@ -90,7 +90,7 @@ fn behaves_as_a_vector(packed_size: i64) {
         change(&mut list, &mut model, (round / 500).is_multiple_of(2), &mut random, &settings);
         encodings.insert(list.encoding());
         let index = random.below(model.len() + 1);
-        assert_eq!(list.get(index), model.get(index).map(|element| &element[..]));
+        assert_eq!(list.get(index).as_deref(), model.get(index).map(|element| &element[..]));
         if round % 37 == 0 {
             assert_same(&list, &model);
             assert_same(&frozen.0, &frozen.1);
@@ -160,7 +160,7 @@ fn chunks_are_divided() {
     (0..4000).for_each(|number| list.insert(number / 2, format!("{number}").as_bytes(), &settings));
     list.insert(1000, &[b'L'; 20_000], &settings);
     let Body::Chunked(chunked) = &list.body else { panic!("it is big") };
-    assert!(chunked.chunks().all(|chunk| chunk.weight() <= 4096 || chunk.len() == 1));
+    assert!(chunked.chunks().all(|chunk| chunk.weight() <= 4096 || chunk.read().len() == 1));
     assert!(chunked.chunks().count() < 30);
 }
 

@@ -13,6 +13,7 @@
 //! its chunk is removed, and still counts towards the chunk's limits, as in Redis.
 
 use super::id::StreamId;
+use super::piece::ReadChunk;
 use crate::listpack::{self, Element, HEAD_BYTES, Text};
 
 const DELETED: i64 = 1;
@@ -50,24 +51,30 @@ pub(super) struct RawEntry<'a> {
 pub struct StreamEntry<'a> {
     /// Its id.
     pub id: StreamId,
-    fields: Fields<'a>,
+    chunk: ReadChunk<'a>,
+    fields: FieldOffsets,
 }
 
-impl<'a> StreamEntry<'a> {
+impl StreamEntry<'_> {
     /// How many fields it has.
     pub fn field_count(&self) -> usize {
         self.fields.left
     }
 
     /// The fields with their values, in the order in which they were given.
-    pub fn fields(&self) -> impl Iterator<Item = (Text<'a>, Text<'a>)> + Clone + use<'a> {
-        self.fields.clone()
+    pub fn fields(&self) -> impl Iterator<Item = (Text<'_>, Text<'_>)> + Clone {
+        Fields { bytes: &self.chunk.bytes, offsets: self.fields }
     }
 }
 
 #[derive(Clone)]
 struct Fields<'a> {
     bytes: &'a [u8],
+    offsets: FieldOffsets,
+}
+
+#[derive(Clone, Copy)]
+struct FieldOffsets {
     left: usize,
     /// The offset of the next field name if the entry uses the header's fields; `None` if each name precedes its value.
     names_at: Option<usize>,
@@ -78,14 +85,13 @@ impl<'a> Iterator for Fields<'a> {
     type Item = (Text<'a>, Text<'a>);
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.left = self.left.checked_sub(1)?;
-        let (field, next) = listpack::read(self.bytes, self.names_at.unwrap_or(self.at))?;
-        match &mut self.names_at {
-            Some(names_at) => *names_at = next,
-            None => self.at = next,
-        }
-        let (value, next) = listpack::read(self.bytes, self.at)?;
-        self.at = next;
+        let FieldOffsets { left, names_at, at } = &mut self.offsets;
+        *left = left.checked_sub(1)?;
+        let name_at = names_at.as_mut().unwrap_or(at);
+        let (field, next) = listpack::read(self.bytes, *name_at)?;
+        *name_at = next;
+        let (value, next) = listpack::read(self.bytes, *at)?;
+        *at = next;
         Some((field.text(), value.text()))
     }
 }
@@ -109,6 +115,14 @@ impl Chunk {
     pub(super) fn restore(first: StreamId, bytes: Vec<u8>) -> Option<Self> {
         let chunk = Self { bytes };
         if listpack::is_sound(&chunk.bytes) && chunk.is_sound(first)? { Some(chunk) } else { None }
+    }
+
+    /// Reverses [`Self::bytes`], without a check. The chunk takes at least `allocated_bytes`.
+    pub(super) fn from_bytes(bytes: Vec<u8>, allocated_bytes: usize) -> Self {
+        let mut chunk = Self { bytes };
+        chunk.close();
+        chunk.bytes.reserve_exact(allocated_bytes.saturating_sub(chunk.allocated_bytes()));
+        chunk
     }
 
     /// The listpack.
@@ -180,11 +194,11 @@ impl Chunk {
 
     /// Removes the last entry, which is marked as deleted.
     pub(super) fn pop_deleted(&mut self, first: StreamId) {
-        let last = self.entries(first).next_back().filter(|last| last.is_deleted).expect("the caller has checked it");
-        let (head, start) = (self.head(), last.start);
-        let offsets =
-            std::iter::successors(Some(start), |at| Some(self.element(*at).1).filter(|next| *next < last.end));
-        let removed = offsets.count();
+        let last = Entries::of(ReadChunk::Resident(self), first).next_back().filter(|last| last.is_deleted);
+        let (start, end) = last.map(|last| (last.start, last.end)).expect("the caller has checked it");
+        let head = self.head();
+        let removed =
+            std::iter::successors(Some(start), |at| Some(self.element(*at).1).filter(|next| *next < end)).count();
         let count = listpack::open(&mut self.bytes);
         self.bytes.truncate(start);
         listpack::seal(&mut self.bytes, if count < usize::from(u16::MAX) { count - removed } else { usize::MAX });
@@ -198,17 +212,6 @@ impl Chunk {
         listpack::push_number(&mut counts, deleted);
         self.bytes.splice(HEAD_BYTES..end, counts);
         listpack::write_length(&mut self.bytes);
-    }
-
-    /// The entries, deleted ones included, from both ends.
-    pub(super) fn entries(&self, first: StreamId) -> Entries<'_> {
-        let head = self.head();
-        Entries { chunk: self, first, head, front: head.entries_at, back: self.bytes.len() - 1 }
-    }
-
-    /// The id of the last entry, deleted or not.
-    pub(super) fn last_id(&self, first: StreamId) -> StreamId {
-        self.entries(first).next_back().map_or(first, |last| last.entry.id)
     }
 
     fn element(&self, at: usize) -> (Element<'_>, usize) {
@@ -230,23 +233,6 @@ impl Chunk {
         }
         let entries_at = self.element(at).1;
         Head { live, deleted, field_count, fields_at, entries_at }
-    }
-
-    fn raw_entry(&self, first: StreamId, head: &Head, start: usize) -> RawEntry<'_> {
-        let (flags, at) = self.number(start);
-        let (ms, at) = self.number(at);
-        let (seq, at) = self.number(at);
-        let is_same = flags & SAME_FIELDS != 0;
-        let (count, values_at) = if is_same { (head.field_count, at) } else { self.number(at) };
-        let left = usize::try_from(count).expect("checked when it came");
-        let mut end = values_at;
-        for _ in 0..if is_same { left } else { 2 * left } {
-            end = self.element(end).1;
-        }
-        let names_at = if is_same { Some(head.fields_at) } else { None };
-        let fields = Fields { bytes: &self.bytes, left, names_at, at: values_at };
-        let entry = StreamEntry { id: first.at_distance(ms, seq), fields };
-        RawEntry { entry, is_deleted: flags & DELETED != 0, start, end: self.element(end).1 }
     }
 
     /// Whether the elements form a valid chunk. `None` also means invalid.
@@ -328,11 +314,36 @@ impl RawEntry<'_> {
 /// The entries of a chunk, deleted ones included.
 #[derive(Clone)]
 pub(super) struct Entries<'a> {
-    chunk: &'a Chunk,
+    chunk: ReadChunk<'a>,
     first: StreamId,
     head: Head,
     front: usize,
     back: usize,
+}
+
+impl<'a> Entries<'a> {
+    pub(super) fn of(chunk: ReadChunk<'a>, first: StreamId) -> Self {
+        let head = chunk.head();
+        Self { first, head, front: head.entries_at, back: chunk.bytes.len() - 1, chunk }
+    }
+
+    fn entry_at(&self, start: usize) -> RawEntry<'a> {
+        let (chunk, head) = (&*self.chunk, &self.head);
+        let (flags, at) = chunk.number(start);
+        let (ms, at) = chunk.number(at);
+        let (seq, at) = chunk.number(at);
+        let is_same = flags & SAME_FIELDS != 0;
+        let (count, values_at) = if is_same { (head.field_count, at) } else { chunk.number(at) };
+        let left = usize::try_from(count).expect("checked when it came");
+        let mut end = values_at;
+        for _ in 0..if is_same { left } else { 2 * left } {
+            end = chunk.element(end).1;
+        }
+        let names_at = if is_same { Some(head.fields_at) } else { None };
+        let fields = FieldOffsets { left, names_at, at: values_at };
+        let entry = StreamEntry { id: self.first.at_distance(ms, seq), chunk: self.chunk.clone(), fields };
+        RawEntry { entry, is_deleted: flags & DELETED != 0, start, end: chunk.element(end).1 }
+    }
 }
 
 impl<'a> Iterator for Entries<'a> {
@@ -342,7 +353,7 @@ impl<'a> Iterator for Entries<'a> {
         if self.front >= self.back {
             return None;
         }
-        let raw_entry = self.chunk.raw_entry(self.first, &self.head, self.front);
+        let raw_entry = self.entry_at(self.front);
         self.front = raw_entry.end;
         Some(raw_entry)
     }
@@ -359,6 +370,6 @@ impl<'a> DoubleEndedIterator for Entries<'a> {
             start = before(start);
         }
         self.back = start;
-        Some(self.chunk.raw_entry(self.first, &self.head, start))
+        Some(self.entry_at(start))
     }
 }

@@ -63,12 +63,12 @@ fn assert_same(stream: &StreamValue, model: &Model, random: &mut Random) {
         let back: Vec<_> = stream.range_back(from, to).map(|entry| shown(&entry)).collect();
         assert!(back.iter().rev().eq(expected.iter()));
     }
-    let chunks: usize = stream.chunks.iter().map(|(_, link)| link.chunk.live()).sum();
+    let chunks: usize = stream.chunks.iter().map(|(_, link)| link.chunk.read().live()).sum();
     assert_eq!(chunks, stream.entry_count());
     stream
         .chunks
         .iter()
-        .for_each(|(_, link)| assert_eq!(link.bytes, ChunkRef::OVERHEAD_BYTES + link.chunk.allocated_bytes()));
+        .for_each(|(_, link)| assert_eq!(link.bytes, ChunkRef::OVERHEAD_BYTES + link.chunk.read().allocated_bytes()));
     let bytes: usize = stream.chunks.iter().map(|(_, link)| link.bytes).sum();
     let groups: usize = stream.groups.iter().map(|(name, group)| group_bytes(name, group)).sum();
     assert_eq!(stream.allocated_bytes, bytes + groups);

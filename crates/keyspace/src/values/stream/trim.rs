@@ -161,6 +161,9 @@ impl StreamValue {
         };
         self.length -= removed.length;
         self.allocated_bytes -= removed.allocated_bytes;
+        if self.cold.is_any() {
+            removed.chunks.iter().for_each(|(_, link)| link.forget_if_cold(&mut self.cold));
+        }
         if plan.references == References::Remove {
             let chunks = removed.chunks.iter().flat_map(|(first, link)| link.chunk.entries(*first));
             chunks.filter(|raw_entry| !raw_entry.is_deleted).for_each(|raw_entry| self.dereference(raw_entry.entry.id));

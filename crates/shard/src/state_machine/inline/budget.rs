@@ -85,7 +85,7 @@ impl<'a> Budget<'a> {
     }
 
     fn spend_on_command(&mut self, database: u8, arguments: Arguments<'_>, is_quick: bool) -> Option<()> {
-        let has_dependents = self.keyspace.has_indexes() || self.shard.blocked.is_any();
+        let has_dependents = self.keyspace.has_indexes() || self.shard.blocked.is_any() || self.keyspace.is_tiered();
         if is_quick && !has_dependents {
             return Some(());
         }
@@ -98,7 +98,12 @@ impl<'a> Budget<'a> {
             _ if is_quick => Cost::Arguments,
             cost => cost,
         };
-        spec.keys(arguments)?.try_for_each(|at| self.spend_on_key(database, arguments.get(at)?, cost))
+        spec.keys(arguments)?.try_for_each(|at| {
+            let key = arguments.get(at)?;
+            // A command may read a cold value that it does not need, to undo or to report its change.
+            (!self.keyspace.may_load(database.into(), key)).then_some(())?;
+            self.spend_on_key(database, key, cost)
+        })
     }
 
     fn spend_on_key(&mut self, database: u8, key: &[u8], cost: Cost) -> Option<()> {

@@ -1,0 +1,99 @@
+//! Gives the node its spill file, and restarts the server if that file cannot be read.
+//!
+//! A command cannot go on without its value, and must not fail on one replica only. The file is only a cache, so a
+//! restart loses nothing: the replicas load themselves from their snapshots and their logs.
+
+use std::convert::Infallible;
+use std::io;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+
+use anyhow::Context as _;
+use node::config::Config;
+use node::{SpillStats, SpillStore, SpilledBytes};
+use storage::{SpillFile, SpilledValue};
+
+use crate::process::restart;
+
+/// The configuration that a restart keeps. A reference in each cold value would cost memory.
+static CONFIG: OnceLock<Config> = OnceLock::new();
+
+struct Store {
+    file: Arc<SpillFile>,
+    is_failing: AtomicBool,
+}
+
+struct Stored(SpilledValue);
+
+/// Opens the store in a data directory that this process has locked.
+pub(crate) fn open(config: &Config) -> anyhow::Result<Arc<dyn SpillStore>> {
+    let directory = &config.current().dir;
+    let file =
+        SpillFile::open(Path::new(directory)).with_context(|| format!("deleting the spill file in {directory}"))?;
+    CONFIG.get_or_init(|| config.clone());
+    Ok(Arc::new(Store { file, is_failing: AtomicBool::new(false) }))
+}
+
+impl SpillStore for Store {
+    fn write(&self, bytes: &[u8]) -> Option<Box<dyn SpilledBytes>> {
+        Some(Box::new(Stored(self.file.write(bytes)?)))
+    }
+
+    fn flush(&self) -> bool {
+        let (flushed, path) = (self.file.flush(), self.file.path().display());
+        match (&flushed, self.is_failing.swap(flushed.is_err(), Relaxed)) {
+            (Err(why), false) => tracing::error!("{path} cannot be written, so the data cannot grow: {why}"),
+            (Ok(()), true) => tracing::info!("{path} can be written again"),
+            _ => (),
+        }
+        flushed.is_ok()
+    }
+
+    fn compact(&self) -> bool {
+        self.file.compact().unwrap_or_else(|why| start_again(&self.file, &why))
+    }
+
+    fn stats(&self) -> SpillStats {
+        let (read_count, read_ns) = self.file.reads();
+        SpillStats { file_bytes: self.file.length_bytes(), write_count: self.file.write_count(), read_count, read_ns }
+    }
+}
+
+impl SpilledBytes for Stored {
+    fn read(&self) -> Vec<u8> {
+        self.0.read().unwrap_or_else(|why| start_again(self.0.file(), &why))
+    }
+
+    fn read_in_sequence(&self) -> Vec<u8> {
+        self.0.read_neighbours_ahead();
+        self.read()
+    }
+
+    fn read_ahead(&self) {
+        self.0.read_ahead();
+    }
+
+    fn write_beside(&self, bytes: &[u8]) -> Option<Box<dyn SpilledBytes>> {
+        // The apply thread flushes again after its job, and reports a failure.
+        self.0.file().flush().ok()?;
+        Some(Box::new(Self(self.0.file().write(bytes)?)))
+    }
+}
+
+/// Replaces the process, or ends it. Other threads that get here meanwhile wait for that.
+fn start_again(file: &SpillFile, why: &io::Error) -> ! {
+    static FIRST: OnceLock<Infallible> = OnceLock::new();
+    match *FIRST.get_or_init(|| replace_process(file, why)) {}
+}
+
+fn replace_process(file: &SpillFile, why: &io::Error) -> Infallible {
+    tracing::error!(
+        "{} cannot be read: {why}. The server restarts, and loads its data from its snapshots and its log",
+        file.path().display()
+    );
+    let error = restart::start(&CONFIG.get().map(Config::run_time_changes).unwrap_or_default());
+    // The queue of the log would not be written any more.
+    eprintln!("{error}");
+    std::process::exit(1)
+}

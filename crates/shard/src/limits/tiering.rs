@@ -1,0 +1,196 @@
+//! `maxmemory-resident`: the limit of the data that all shards of a node keep in memory, and which shard gives way.
+//!
+//! Followers give way before leaders, because they serve few reads. Among equals, the shard with the most resident data
+//! does. A shard spills on its own apply thread (`state_machine/spiller.rs`), so the others only wake it.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock, Weak};
+
+use keyspace::{Spill, SpillStats, SpillStore};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+/// Beyond `limit + limit / OVERRUN_SHARE` every shard gives way, so that its writes slow down.
+const OVERRUN_SHARE: u64 = 16;
+/// A follower keeps `limit / FOLLOWER_SHARE` for the keys that its leader writes most.
+const FOLLOWER_SHARE: u64 = 16;
+
+/// What the shards of a node share.
+#[derive(Default)]
+pub struct Tiering {
+    spill: OnceLock<Spill>,
+    /// 0 means no limit.
+    limit_bytes: AtomicU64,
+    resident_bytes: AtomicU64,
+    /// The last flush of the store has failed.
+    is_failing: AtomicBool,
+    shares: Mutex<Vec<Weak<Share>>>,
+}
+
+#[derive(Default)]
+struct Share {
+    resident_bytes: AtomicU64,
+    leads: AtomicBool,
+    /// The shard has nothing to spill.
+    is_exhausted: AtomicBool,
+    wake: Notify,
+}
+
+impl Tiering {
+    /// Sets where values are spilled. Without a store, the limit has no effect.
+    pub fn set_store(&self, store: Arc<dyn SpillStore>) {
+        assert!(self.spill.set(rdb::spill_to(store)).is_ok(), "a node has one store");
+    }
+
+    /// Sets `maxmemory-resident`.
+    pub fn set_limit(&self, bytes: u64) {
+        if self.spill.get().is_some() && self.limit_bytes.swap(bytes, Relaxed) != bytes {
+            self.shares.lock().iter().filter_map(Weak::upgrade).for_each(|share| share.wake.notify_one());
+        }
+    }
+
+    /// The limit; 0 if there is none.
+    #[inline]
+    pub fn limit_bytes(&self) -> u64 {
+        self.limit_bytes.load(Relaxed)
+    }
+
+    /// How much memory further data of this size would take on this node.
+    pub fn memory_for(&self, bytes: u64) -> u64 {
+        match self.limit_bytes() {
+            0 => bytes,
+            limit_bytes => bytes.min(limit_bytes.saturating_sub(self.resident_bytes.load(Relaxed))),
+        }
+    }
+
+    /// The size and the counters of the store.
+    pub fn stats(&self) -> SpillStats {
+        self.spill.get().map(|spill| spill.store.stats()).unwrap_or_default()
+    }
+
+    /// Whether the data exceeds the limit, and the store cannot be written.
+    pub fn is_stuck(&self) -> bool {
+        self.is_failing.load(Relaxed) && self.excess_bytes() > 0
+    }
+
+    pub(crate) fn spill(&self) -> Option<&Spill> {
+        self.spill.get()
+    }
+
+    /// Flushes the store, and returns whether that has worked.
+    pub(crate) fn flush(&self) -> bool {
+        let is_flushed = self.spill.get().is_none_or(|spill| spill.store.flush());
+        self.is_failing.store(!is_flushed, Relaxed);
+        is_flushed
+    }
+
+    fn excess_bytes(&self) -> u64 {
+        match self.limit_bytes() {
+            0 => 0,
+            limit_bytes => self.resident_bytes.load(Relaxed).saturating_sub(limit_bytes),
+        }
+    }
+
+    /// The shard that should spill next.
+    fn next_to_give_way(&self) -> Option<Arc<Share>> {
+        let rank = |share: &Arc<Share>| {
+            let bytes = share.resident_bytes.load(Relaxed);
+            (!share.leads.load(Relaxed) && bytes > self.limit_bytes() / FOLLOWER_SHARE, bytes)
+        };
+        let shares = self.shares.lock();
+        shares.iter().filter_map(Weak::upgrade).filter(|share| !share.is_exhausted.load(Relaxed)).max_by_key(rank)
+    }
+}
+
+/// One shard's part of the node's resident data.
+pub struct Residency {
+    pub(crate) node: Arc<Tiering>,
+    share: Arc<Share>,
+}
+
+impl Residency {
+    pub(crate) fn new(node: Arc<Tiering>) -> Self {
+        let share = Arc::<Share>::default();
+        let mut shares = node.shares.lock();
+        shares.retain(|share| share.strong_count() > 0);
+        shares.push(Arc::downgrade(&share));
+        drop(shares);
+        Self { node, share }
+    }
+
+    /// How much of the shard's data is in memory.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.share.resident_bytes.load(Relaxed)
+    }
+
+    /// Makes the apply thread look for work, such as values that reads have loaded.
+    pub fn wake(&self) {
+        self.share.wake.notify_one();
+    }
+
+    pub(crate) async fn woken(&self) {
+        self.share.wake.notified().await;
+    }
+
+    /// Records how much of the shard's data is in memory. Returns whether the node exceeds its limit.
+    #[inline]
+    pub(crate) fn record(&self, bytes: u64) -> bool {
+        let change = bytes.wrapping_sub(self.share.resident_bytes.swap(bytes, Relaxed));
+        if change != 0 {
+            self.node.resident_bytes.fetch_add(change, Relaxed);
+        }
+        self.node.excess_bytes() > 0
+    }
+
+    pub(crate) fn record_leadership(&self, leads: bool) {
+        self.share.leads.store(leads, Relaxed);
+    }
+
+    pub(crate) fn record_exhausted(&self, is_exhausted: bool) {
+        self.share.is_exhausted.store(is_exhausted, Relaxed);
+    }
+
+    /// Whether this shard has to spill now. If it is another one's turn, that is woken.
+    pub(crate) fn must_give_way(&self) -> bool {
+        let excess_bytes = self.node.excess_bytes();
+        let Some(next) = (excess_bytes > 0).then(|| self.node.next_to_give_way()).flatten() else { return false };
+        if Arc::ptr_eq(&next, &self.share) {
+            return true;
+        }
+        next.wake.notify_one();
+        excess_bytes > self.node.limit_bytes() / OVERRUN_SHARE && !self.share.is_exhausted.load(Relaxed)
+    }
+}
+
+impl Drop for Residency {
+    fn drop(&mut self) {
+        self.record(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn followers_give_way_first_and_then_the_largest_leader() {
+        let node = Arc::<Tiering>::default();
+        node.set_store(Arc::new(rdb::SpillToMemory::default()));
+        node.set_limit(1600);
+        let shards = [true, true, false].map(|leads| {
+            let shard = Residency::new(Arc::clone(&node));
+            shard.record_leadership(leads);
+            shard
+        });
+        let give_way = |sizes: [u64; 3]| {
+            shards.iter().zip(sizes).for_each(|(shard, bytes)| _ = shard.record(bytes));
+            shards.each_ref().map(Residency::must_give_way)
+        };
+        assert_eq!(give_way([800, 600, 200]), [false; 3]);
+        assert_eq!(give_way([800, 610, 200]), [false, false, true]);
+        assert_eq!(give_way([800, 710, 100]), [true, false, false]);
+        assert_eq!(give_way([800, 810, 100]), [true; 3]);
+        shards[0].record_exhausted(true);
+        assert_eq!(give_way([800, 710, 100]), [false, true, false]);
+    }
+}

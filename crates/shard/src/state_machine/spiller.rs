@@ -1,0 +1,115 @@
+//! Keeps a shard within `maxmemory-resident`, and makes the values resident that reads have loaded.
+//!
+//! The apply thread does this after each job, so writes wait while the disk is behind. A step holds the data lock only
+//! to encode a few values. The store is written after that.
+
+use std::time::Duration;
+
+use keyspace::{Keyspace, Spill, Spilled, Sweep};
+use parking_lot::RwLockWriteGuard;
+use tokio::time::{Instant, timeout};
+
+use crate::limits::tiering::Residency;
+use crate::shard::Shard;
+
+/// The most steps between two jobs.
+const STEPS_MAX: usize = 256;
+/// How often an idle shard with cold values looks for work.
+const POLL_EVERY: Duration = Duration::from_millis(250);
+/// A shard that had nothing to spill tries again after this time, or when it has grown by `limit / GROWTH_SHARE`.
+const EXHAUSTED_FOR: Duration = Duration::from_secs(1);
+const GROWTH_SHARE: u64 = 64;
+
+#[derive(Default)]
+pub(crate) struct Spiller {
+    sweep: Sweep,
+    /// When the shard had nothing to spill, and its resident size then.
+    exhausted: Option<(Instant, u64)>,
+    is_tiered: bool,
+    has_more_work: bool,
+}
+
+impl Spiller {
+    /// Waits until [`Self::run`] may have work.
+    pub(super) async fn due(&self, residency: &Residency) {
+        match (self.has_more_work, self.is_tiered) {
+            (true, _) => tokio::task::yield_now().await,
+            (false, true) => drop(timeout(POLL_EVERY, residency.woken()).await),
+            (false, false) => residency.woken().await,
+        }
+    }
+
+    /// No entry may be applied meanwhile.
+    pub(super) fn run(&mut self, shard: &Shard, now_ms: impl Fn() -> u64) {
+        let residency = &shard.limits.residency;
+        self.is_tiered |= residency.node.limit_bytes() > 0;
+        let Some(spill) = residency.node.spill().filter(|_| self.is_tiered) else { return };
+        let lock = shard.data.blocking();
+        let has_loaded = |keyspace: &Keyspace| keyspace.loaded_bytes() > 0 || !keyspace.is_tiered();
+        if has_loaded(&lock.read()) {
+            let mut data = lock.write();
+            data.begin_tiering();
+            data.keep_loaded();
+        }
+        residency.record_leadership(shard.role.serving_state() == crate::ServingState::Leading);
+        residency.record(lock.read().resident_bytes() as u64);
+        let has_more = self.give_way(residency, spill, |step| {
+            let mut data = lock.write();
+            let done = step(&mut data.keyspace, now_ms());
+            RwLockWriteGuard::unlock_fair(data);
+            shard.data.wake_readers();
+            done
+        });
+        shard.limits.headroom.record_cold(lock.read().cold_bytes() as u64);
+        self.has_more_work = residency.node.flush() && (spill.store.compact() || has_more);
+    }
+
+    /// Spills keys of a snapshot that is being read.
+    pub(crate) fn run_while_loading(&mut self, residency: &Residency, reader: &mut rdb::SnapshotReader) {
+        let Some(spill) = residency.node.spill().filter(|_| residency.node.limit_bytes() > 0) else { return };
+        let unfinished_bytes = reader.spill_unfinished(None);
+        let Some(keyspace) = reader.keyspace_mut() else { return };
+        keyspace.begin_tiering();
+        let is_over = residency.record((keyspace.resident_bytes() + unfinished_bytes) as u64);
+        let unfinished_bytes = reader.spill_unfinished(Some(&*spill.store).filter(|_| is_over));
+        let keyspace = reader.keyspace_mut().expect("it was there");
+        residency.node.flush();
+        residency.record((keyspace.resident_bytes() + unfinished_bytes) as u64);
+        self.give_way(residency, spill, |step| {
+            let (spilled, resident_bytes) = step(keyspace, keyspace.clock_ms());
+            (spilled, resident_bytes + unfinished_bytes)
+        });
+    }
+
+    /// Takes steps for as long as it is this shard's turn. `with_keyspace` runs one. Returns whether more are needed.
+    fn give_way(
+        &mut self,
+        residency: &Residency,
+        spill: &Spill,
+        mut with_keyspace: impl FnMut(&mut dyn FnMut(&mut Keyspace, u64) -> (Spilled, usize)) -> (Spilled, usize),
+    ) -> bool {
+        let grown_bytes = residency.node.limit_bytes() / GROWTH_SHARE;
+        self.exhausted.take_if(|(at, bytes)| at.elapsed() >= EXHAUSTED_FOR || residency.bytes() > *bytes + grown_bytes);
+        residency.record_exhausted(self.exhausted.is_some());
+        for _ in 0..STEPS_MAX {
+            if !residency.must_give_way() {
+                return false;
+            }
+            let (spilled, resident_bytes) = with_keyspace(&mut |keyspace, now_ms| {
+                (keyspace.spill_some(&mut self.sweep, spill, now_ms), keyspace.resident_bytes())
+            });
+            residency.record(resident_bytes as u64);
+            match spilled {
+                _ if !residency.node.flush() => return false,
+                // The sweep crosses keys that are cold or small, which must not hold up the next job.
+                Spilled::Bytes(0) => break,
+                Spilled::Bytes(_) => (),
+                Spilled::Nothing => {
+                    self.exhausted = Some((Instant::now(), resident_bytes as u64));
+                    residency.record_exhausted(true);
+                }
+            }
+        }
+        true
+    }
+}

@@ -1,0 +1,253 @@
+//! The spill file: the cold values of all shards of a node.
+//!
+//! It is a cache and never the truth. It is not synced, each start deletes it, and only this process knows what is
+//! where (`spill/table.rs`). So it has no version. The checksums are in memory, so they also catch lost writes.
+//!
+//! Values are appended to a block in memory, and a full block is written at once. Compaction moves the live values out
+//! of sparse blocks and out of the last block, and the file is then truncated.
+
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::fs::{self, File};
+use std::io;
+use std::num::NonZeroU64;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use parking_lot::Mutex;
+use rustix::fs::{Advice, fadvise};
+
+use self::table::{BLOCK_BYTES, Extent, ExtentId, Table};
+
+const NAME: &str = "cairn-spill";
+/// With this many blocks that wait for [`SpillFile::flush`], no further value is taken.
+const UNWRITTEN_BLOCKS_MAX: usize = 32;
+/// The most blocks that one call of [`SpillFile::compact`] empties.
+const COMPACTED_BLOCKS_MAX: usize = 4;
+/// A read in sequence has this many blocks on either side read ahead.
+const AHEAD_BLOCKS: u64 = 4;
+
+/// The spill file of a node. The file is created with its first block.
+pub struct SpillFile {
+    path: PathBuf,
+    file: OnceLock<File>,
+    table: Mutex<Table>,
+    /// Held while blocks are written or moved. It has the length of the file.
+    length_bytes: Mutex<u64>,
+    /// The block around which the file was last read ahead.
+    ahead_block: AtomicU64,
+    counters: Counters,
+}
+
+#[derive(Default)]
+struct Counters {
+    file_bytes: AtomicU64,
+    write_count: AtomicU64,
+    read_count: AtomicU64,
+    read_ns: AtomicU64,
+}
+
+/// A value in a [`SpillFile`]. Dropping it frees its room.
+pub struct SpilledValue {
+    file: Arc<SpillFile>,
+    first: ExtentId,
+}
+
+impl SpillFile {
+    /// Deletes the file that an earlier process has left in a data directory. The caller must have locked that.
+    ///
+    /// # Errors
+    /// If the file cannot be deleted.
+    pub fn open(directory: &Path) -> io::Result<Arc<Self>> {
+        let path = directory.join(NAME);
+        match fs::remove_file(&path) {
+            Err(why) if why.kind() != io::ErrorKind::NotFound => return Err(why),
+            _ => (),
+        }
+        let (file, table, length_bytes) = Default::default();
+        Ok(Arc::new(Self {
+            path,
+            file,
+            table,
+            length_bytes,
+            ahead_block: u64::MAX.into(),
+            counters: Counters::default(),
+        }))
+    }
+
+    /// Where the file is.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The length of the file.
+    pub fn length_bytes(&self) -> u64 {
+        self.counters.file_bytes.load(Relaxed)
+    }
+
+    /// How many values were written.
+    pub fn write_count(&self) -> u64 {
+        self.counters.write_count.load(Relaxed)
+    }
+
+    /// How many values were read, and how many ns that has taken.
+    pub fn reads(&self) -> (u64, u64) {
+        (self.counters.read_count.load(Relaxed), self.counters.read_ns.load(Relaxed))
+    }
+
+    /// Takes a value without any I/O. `None` while too much waits for [`Self::flush`].
+    pub fn write(self: &Arc<Self>, bytes: &[u8]) -> Option<SpilledValue> {
+        let mut table = self.table.lock();
+        let first = (table.unwritten_count() < UNWRITTEN_BLOCKS_MAX).then(|| table.append(bytes))?;
+        self.counters.write_count.fetch_add(1, Relaxed);
+        Some(SpilledValue { file: Arc::clone(self), first })
+    }
+
+    /// Writes the full blocks.
+    ///
+    /// # Errors
+    /// If the disk is full or fails. The blocks then stay in memory, and a later call tries again.
+    pub fn flush(&self) -> io::Result<()> {
+        if self.table.lock().unwritten_count() == 0 {
+            return Ok(());
+        }
+        self.write_blocks(&mut self.length_bytes.lock())
+    }
+
+    fn write_blocks(&self, length_bytes: &mut u64) -> io::Result<()> {
+        loop {
+            let Some((block, bytes)) = self.table.lock().next_unwritten() else { return Ok(()) };
+            if self.file.get().is_none() {
+                let file =
+                    File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(&self.path)?;
+                // Values are read at random, so the kernel must not read their neighbours by itself.
+                _ = fadvise(&file, 0, None, Advice::Random);
+                self.file.get_or_init(|| file);
+            }
+            self.opened().write_all_at(&bytes, position(block, 0))?;
+            *length_bytes = position(block + 1, 0).max(*length_bytes);
+            self.counters.file_bytes.store(*length_bytes, Relaxed);
+            self.table.lock().record_written(block, &bytes);
+        }
+    }
+
+    /// Shrinks the file a little if it has too much dead room. Returns whether it is still too long.
+    ///
+    /// # Errors
+    /// If a block cannot be read back as it was written.
+    pub fn compact(&self) -> io::Result<bool> {
+        let Some(mut length_bytes) = self.length_bytes.try_lock() else { return Ok(false) };
+        for _ in 0..COMPACTED_BLOCKS_MAX {
+            let Some(block) = self.table.lock().next_to_compact() else { break };
+            let mut bytes = vec![0; BLOCK_BYTES];
+            self.opened().read_exact_at(&mut bytes, position(block, 0))?;
+            self.table.lock().move_out(block, &bytes).ok_or_else(damaged)?;
+            // A full disk is reported by `flush`.
+            if self.write_blocks(&mut length_bytes).is_err() {
+                return Ok(false);
+            }
+        }
+        let mut table = self.table.lock();
+        let (needed_bytes, is_too_long) = (position(table.block_count(), 0), table.next_to_compact().is_some());
+        drop(table);
+        if needed_bytes < *length_bytes && self.opened().set_len(needed_bytes).is_ok() {
+            *length_bytes = needed_bytes;
+            self.counters.file_bytes.store(needed_bytes, Relaxed);
+        }
+        Ok(is_too_long)
+    }
+
+    fn opened(&self) -> &File {
+        self.file.get().expect("a block was written")
+    }
+
+    /// Appends one extent to `out`, and returns the next.
+    fn read_extent(&self, id: ExtentId, out: &mut Vec<u8>) -> io::Result<Option<ExtentId>> {
+        let start = out.len();
+        loop {
+            let table = self.table.lock();
+            let (extent, moves) = (table.extent(id), table.move_count_of(id));
+            if let Some(bytes) = table.in_memory(&extent) {
+                out.extend_from_slice(bytes);
+                return Ok(extent.next());
+            }
+            drop(table);
+            out.resize(start + extent.length as usize, 0);
+            let read = self.opened().read_exact_at(&mut out[start..], position(extent.block, extent.offset));
+            if read.is_ok() && crc32fast::hash(&out[start..]) == extent.checksum {
+                return Ok(extent.next());
+            }
+            // Compaction may have moved the extent meanwhile, and its room may be in use again.
+            if self.table.lock().move_count_of(id) == moves {
+                return Err(read.err().unwrap_or_else(damaged));
+            }
+            out.truncate(start);
+        }
+    }
+
+    fn advise(&self, start: u64, length: u64) {
+        if let Some(file) = self.file.get() {
+            // It is only a hint.
+            _ = fadvise(file, start, NonZeroU64::new(length), Advice::WillNeed);
+        }
+    }
+}
+
+impl SpilledValue {
+    /// The file that has the value.
+    pub const fn file(&self) -> &Arc<SpillFile> {
+        &self.file
+    }
+
+    /// Returns the value.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or has other bytes than were written.
+    #[expect(clippy::disallowed_methods, reason = "it measures the real disk, which the simulator does not use")]
+    pub fn read(&self) -> io::Result<Vec<u8>> {
+        let (start, mut bytes, mut next) = (Instant::now(), Vec::new(), Some(self.first));
+        while let Some(id) = next {
+            next = self.file.read_extent(id, &mut bytes)?;
+        }
+        let Counters { read_count, read_ns, .. } = &self.file.counters;
+        read_count.fetch_add(1, Relaxed);
+        read_ns.fetch_add(u64::try_from(start.elapsed().as_nanos()).unwrap_or(0), Relaxed);
+        Ok(bytes)
+    }
+
+    /// Has the kernel read the beginning of the value, without waiting for that.
+    pub fn read_ahead(&self) {
+        let Extent { block, offset, length, .. } = self.file.table.lock().extent(self.first);
+        self.file.advise(position(block, offset), length.into());
+    }
+
+    /// Has the kernel read the blocks around the value, without waiting for that.
+    pub fn read_neighbours_ahead(&self) {
+        let block = u64::from(self.file.table.lock().extent(self.first).block);
+        if self.file.ahead_block.swap(block, Relaxed) != block {
+            // The kernel limits the length of one request.
+            for near in block.saturating_sub(AHEAD_BLOCKS)..=block + AHEAD_BLOCKS {
+                self.file.advise(near * BLOCK_BYTES as u64, BLOCK_BYTES as u64);
+            }
+        }
+    }
+}
+
+impl Drop for SpilledValue {
+    fn drop(&mut self) {
+        self.file.table.lock().free(self.first);
+    }
+}
+
+fn position(block: u32, offset: u32) -> u64 {
+    u64::from(block) * BLOCK_BYTES as u64 + u64::from(offset)
+}
+
+fn damaged() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "it has other bytes than were written")
+}

@@ -1,0 +1,199 @@
+//! `maxmemory-resident`: more data than memory.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
+
+use super::admin_cli::Admin;
+use super::health::snapshot;
+use crate::harness::nodes::{FREE_PORT, Nodes, address};
+use crate::harness::trio::Trio;
+use crate::harness::{Client, Server, TIMEOUT, Value, wait_for, wire};
+
+const LIMIT: [&str; 2] = ["--maxmemory-resident", "2mb"];
+const LIMIT_BYTES: u64 = 2 << 20;
+/// So many values of each kind are six times the limit.
+const COUNT: usize = 750;
+
+fn value(kind: &str, number: usize) -> String {
+    format!("{kind}{number:07}").repeat(512)
+}
+
+fn number(server: &Server, field: &str) -> u64 {
+    server.info(field).parse().expect("it is a number")
+}
+
+fn spill_file(server: &Server) -> PathBuf {
+    server.directory().join("data/cairn-spill")
+}
+
+/// All keys have this hash tag.
+fn fill(client: &mut Client) {
+    for n in 0..COUNT {
+        let [string, hash, list, stream] = ["s", "h", "l", "x"].map(|kind| value(kind, n));
+        let lines = [
+            format!("SET {{t}}s{n} {string}"),
+            format!("HSET {{t}}h{n} body {hash}"),
+            format!("RPUSH {{t}}list {list}"),
+            format!("XADD {{t}}stream {n}-1 body {stream}"),
+        ];
+        lines.iter().for_each(|line| assert!(!client.run(line).is_error("")));
+    }
+}
+
+fn read_all(client: &mut Client) {
+    let (list, stream) = (client.run("LRANGE {t}list 0 -1"), client.run("XRANGE {t}stream - +"));
+    for n in 0..COUNT {
+        let of_stream = stream.elements()[n].elements()[1].elements()[1].clone();
+        let of_keys = [format!("GET {{t}}s{n}"), format!("HGET {{t}}h{n} body")].map(|line| client.run(&line));
+        let found = [&of_keys[0], &of_keys[1], &list.elements()[n], &of_stream].map(Value::text);
+        assert!(found == ["s", "h", "l", "x"].map(|kind| value(kind, n)), "value {n}");
+    }
+}
+
+fn await_limit(server: &Server) {
+    wait_for("the limit", || (number(server, "cairn_resident_bytes") <= LIMIT_BYTES).then_some(()));
+    assert!(number(server, "cairn_cold_bytes") > 4 * LIMIT_BYTES);
+}
+
+#[test]
+fn a_server_holds_more_than_its_limit_also_after_a_restart() {
+    let mut server = Server::start(&LIMIT);
+    let mut client = server.client();
+    fill(&mut client);
+    await_limit(&server);
+    assert!(number(&server, "cairn_shard_bytes") > 5 * LIMIT_BYTES, "maxmemory counts all data");
+    read_all(&mut client);
+    await_limit(&server);
+
+    assert!(client.run("BGREWRITEAOF").text().contains("started"));
+    wait_for("a snapshot", || (server.info("aof_rewrite_in_progress") == "0").then_some(()));
+    snapshot(&server);
+    server.kill();
+    server.restart();
+    await_limit(&server);
+    let mut client = server.client();
+    read_all(&mut client);
+
+    assert_eq!(client.run("FLUSHALL"), Value::ok());
+    wait_for("an empty file", || (fs::metadata(spill_file(&server)).ok()?.len() == 0).then_some(()));
+    assert_eq!(number(&server, "cairn_cold_bytes"), 0);
+}
+
+#[test]
+fn hot_keys_stay_in_memory_and_a_cold_key_becomes_hot() {
+    let server = Server::start(&[]);
+    let mut client = server.client();
+    fill(&mut client);
+    assert_eq!(client.run("CONFIG SET maxmemory-resident 2mb"), Value::ok());
+    await_limit(&server);
+    let mut read_hot = || (0..20).for_each(|n| assert_eq!(client.run(&format!("GET {{t}}s{n}")).text(), value("s", n)));
+    read_hot();
+    let loads = number(&server, "cairn_cold_loads");
+    let mut writer = server.client();
+    for n in 0..2 * COUNT {
+        assert_eq!(writer.run(&format!("SET new{n} {}", value("n", n))), Value::ok());
+        if n % 10 == 0 {
+            read_hot();
+        }
+    }
+    for line in ["EXISTS {t}s99", "TTL {t}s99", "EXPIRE {t}s99 999", "SET {t}s98 x", "DEL {t}h99", "LLEN {t}list"] {
+        assert!(!writer.run(line).is_error(""), "{line}");
+    }
+    assert!(loads >= 10 && number(&server, "cairn_cold_loads") <= loads + 20);
+}
+
+#[test]
+fn every_way_to_a_value_finds_a_cold_one() {
+    let server = Server::start(&LIMIT);
+    let mut client = server.client();
+    fill(&mut client);
+    await_limit(&server);
+    let has = |reply: Value, kind: &str, n| assert!(format!("{reply:?}").contains(&value(kind, n)), "{kind} {n}");
+    has(client.run("MGET {t}s1 {t}s2 {t}s3"), "s", 3);
+    has(client.run("EVAL_RO return(redis.call('get',KEYS[1])) 1 {t}s4"), "s", 4);
+    has(client.run("EVAL return(redis.call('getset',KEYS[1],1)) 1 {t}s5"), "s", 5);
+    has(client.run("XREAD COUNT 1 BLOCK 0 STREAMS {t}stream 300-1"), "x", 301);
+    has(client.run("LINDEX {t}list 300"), "l", 300);
+    for line in ["MULTI", "GET {t}s6"] {
+        assert!(!client.run(line).is_error(""));
+    }
+    has(client.run("EXEC"), "s", 6);
+    assert_eq!(client.run("APPEND {t}s7 !"), Value::Integer(4097));
+    assert_eq!(client.run("XREAD BLOCK 50 STREAMS {t}stream $"), Value::Null);
+    assert_eq!(client.run(&format!("LREM {{t}}list 0 {}", value("l", 400))), Value::Integer(1));
+    assert_eq!(client.run("XGROUP CREATE {t}stream g 0"), Value::ok());
+    for n in 0..COUNT {
+        has(client.run("XREADGROUP GROUP g c COUNT 1 STREAMS {t}stream >"), "x", n);
+        if n != 400 {
+            has(client.run("BLPOP {t}list 0"), "l", n);
+        }
+    }
+}
+
+#[test]
+fn a_damaged_spill_file_never_becomes_a_reply() {
+    let server = Server::start(&LIMIT);
+    fill(&mut server.client());
+    await_limit(&server);
+    let (file, run_id) = (File::options().write(true).open(spill_file(&server)).unwrap(), server.info("run_id"));
+    (0..file.metadata().unwrap().len()).step_by(1000).for_each(|at| file.write_all_at(b"!", at).unwrap());
+    for n in 0..COUNT {
+        let key = format!("{{t}}s{n}");
+        let get =
+            || Client::try_connect(wire::local(server.port), TIMEOUT).ok()?.try_call(&[b"GET", key.as_bytes()]).ok();
+        assert_eq!(wait_for("a reply", || get().filter(|reply| !reply.is_error("LOADING"))).text(), value("s", n));
+    }
+    assert_ne!(server.info("run_id"), run_id);
+    read_all(&mut server.client());
+}
+
+#[test]
+fn data_does_not_grow_while_the_spill_file_cannot_be_written() {
+    let server = Server::start(&LIMIT);
+    fs::create_dir(spill_file(&server)).unwrap();
+    let mut client = server.client();
+    let set = |client: &mut Client, n| client.run(&format!("SET s{n} {}", value("s", n)));
+    let count = (0..10_000).find(|n| set(&mut client, *n).is_error("MISCONF")).expect("a refusal");
+    (0..count).for_each(|n| assert_eq!(client.run(&format!("GET s{n}")).text(), value("s", n)));
+    fs::remove_dir(spill_file(&server)).unwrap();
+    wait_for("writes", || (set(&mut client, count) == Value::ok()).then_some(()));
+}
+
+#[test]
+#[ignore = "slow"]
+fn replicas_with_different_limits_stay_equal_and_catch_up() {
+    let mut trio = Trio::start(&["--admin-port", FREE_PORT, LIMIT[0], LIMIT[1]]);
+    let admin = Admin::of(&trio.nodes);
+    admin.await_well();
+    let leader = trio.leader();
+    let [unlimited, wiped] = trio.others(leader)[..] else { panic!("three nodes") };
+    assert_eq!(trio.nodes[unlimited].client().run("CONFIG SET maxmemory-resident 0"), Value::ok());
+    fill(&mut trio.nodes[leader].client());
+    assert!(trio.nodes[leader].client().run("BGREWRITEAOF").text().contains("started"));
+    snapshot(&trio.nodes[leader]);
+    trio.nodes[wiped].kill();
+    fs::remove_dir_all(trio.nodes[wiped].directory().join("data")).unwrap();
+    trio.nodes[wiped].restart();
+    admin.await_well();
+    admin.says("check", 0, "copies: 3");
+    admin.does(&format!("failover --to {}", address(trio.nodes[wiped].port)));
+    read_all(&mut trio.nodes[wiped].client());
+    await_limit(&trio.nodes[wiped]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn cold_values_move_with_their_slot() {
+    let nodes = Nodes::create_with(3, 0, &["admin-port FREE-PORT", "maxmemory-resident 2mb"]);
+    let admin = Admin::of(&nodes.list);
+    admin.await_well();
+    let from = nodes.master_of(0, "t");
+    let to = (from + 1) % 3;
+    fill(&mut nodes.client(from));
+    let Value::Integer(slot) = nodes.client(from).run("CLUSTER KEYSLOT t") else { panic!("no slot") };
+    admin.does(&format!("move {slot} {}", address(nodes.list[to].port)));
+    read_all(&mut nodes.client(to));
+    nodes.list.iter().for_each(await_limit);
+    admin.says("check", 0, "all copies are equal");
+}
