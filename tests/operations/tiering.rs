@@ -51,6 +51,13 @@ fn read_all(client: &mut Client) {
     }
 }
 
+fn contains(reply: &Value, text: &str) -> bool {
+    match reply {
+        Value::Array(elements) => elements.iter().any(|element| contains(element, text)),
+        _ => *reply == Value::bulk(text),
+    }
+}
+
 fn await_limit(server: &Server) {
     wait_for("the limit", || (number(server, "cairn_resident_bytes") <= LIMIT_BYTES).then_some(()));
     assert!(number(server, "cairn_cold_bytes") > 4 * LIMIT_BYTES);
@@ -109,7 +116,7 @@ fn every_way_to_a_value_finds_a_cold_one() {
     let mut client = server.client();
     fill(&mut client);
     await_limit(&server);
-    let has = |reply: Value, kind: &str, n| assert!(format!("{reply:?}").contains(&value(kind, n)), "{kind} {n}");
+    let has = |reply: Value, kind: &str, n| assert!(contains(&reply, &value(kind, n)), "{kind} {n}");
     has(client.run("MGET {t}s1 {t}s2 {t}s3"), "s", 3);
     has(client.run("EVAL_RO return(redis.call('get',KEYS[1])) 1 {t}s4"), "s", 4);
     has(client.run("EVAL return(redis.call('getset',KEYS[1],1)) 1 {t}s5"), "s", 5);

@@ -144,12 +144,14 @@ impl SpillFile {
         let Some(mut length_bytes) = self.length_bytes.try_lock() else { return Ok(false) };
         for _ in 0..COMPACTED_BLOCKS_MAX {
             let Some(block) = self.table.lock().next_to_compact() else { break };
-            let mut bytes = vec![0; BLOCK_BYTES];
-            self.opened().read_exact_at(&mut bytes, position(block, 0))?;
-            self.table.lock().move_out(block, &bytes).ok_or_else(damaged)?;
             // A full disk is reported by `flush`.
             if self.write_blocks(&mut length_bytes).is_err() {
                 return Ok(false);
+            }
+            if self.table.lock().is_written(block) {
+                let mut bytes = vec![0; BLOCK_BYTES];
+                self.opened().read_exact_at(&mut bytes, position(block, 0))?;
+                self.table.lock().move_out(block, &bytes).ok_or_else(damaged)?;
             }
         }
         let mut table = self.table.lock();

@@ -18,7 +18,7 @@ use crate::values::collection::Collection;
 const VALUE_BYTES_MIN: usize = 256;
 /// A larger value would hold up its shard for too long when it is spilled or loaded.
 const VALUE_BYTES_MAX: usize = 32 << 20;
-/// A list or stream with this much in memory spills its middle. A shorter one is spilled as a whole.
+/// A list or stream with this much in memory spills its middle first. The rest goes when the key is among the least used.
 const QUEUE_BYTES_MIN: usize = 1 << 20;
 const QUEUES_MAX: usize = 1024;
 /// About what one step spills.
@@ -29,6 +29,8 @@ const VISITED_KEYS_MAX: usize = 32 << 10;
 const SPILLED_SHARE: usize = 8;
 
 const OF_GROWN: Middle = Middle { end_bytes: Middle::END_BYTES, bytes_max: STEP_BYTES, is_thorough: false };
+const OF_LONG: Middle = Middle { is_thorough: true, ..OF_GROWN };
+const OF_UNUSED: Middle = Middle { end_bytes: 0, ..OF_LONG };
 
 /// The position of a sweep.
 #[derive(Default)]
@@ -110,7 +112,7 @@ impl Keyspace {
             if left_count == 0 || freed_bytes >= STEP_BYTES {
                 break;
             }
-            self.spill_key(database, &key, spill, Middle { is_thorough: true, ..OF_GROWN });
+            self.spill_key(database, &key, spill);
             left_count -= usize::from(freed(self) > freed_bytes);
             freed_bytes = freed(self);
         }
@@ -131,19 +133,28 @@ impl Keyspace {
             };
             visited_count += part.len();
             for found in (0..part.len()).map(|index| self.found(part.record(index), part)) {
-                let mark = found.record.access_mark();
-                let usage = match self.accesses().are_counted() {
-                    _ if found.resident_queue_bytes() >= QUEUE_BYTES_MIN => 0,
-                    _ if found.cold().is_some() || !self.can_spill(database % DATABASE_COUNT, found) => continue,
-                    _ if !(VALUE_BYTES_MIN..=VALUE_BYTES_MAX).contains(&found.allocated_bytes()) => continue,
-                    true => self.accesses().frequency(mark, now_ms).into(),
-                    false => access::last_access_ms(mark, now_ms),
-                };
-                candidates.push(Candidate { usage, database, key: found.record.key.into() });
+                let usage = self.usage_if_spillable(database % DATABASE_COUNT, found, now_ms);
+                candidates.extend(usage.map(|usage| Candidate { usage, database, key: found.record.key.into() }));
             }
         }
         candidates.sort_by_key(|candidate| candidate.usage);
         (candidates, has_ended_round)
+    }
+
+    fn usage_if_spillable(&self, database: usize, found: Found<'_>, now_ms: u64) -> Option<u64> {
+        let is_worth_it = || (VALUE_BYTES_MIN..=VALUE_BYTES_MAX).contains(&found.allocated_bytes());
+        if found.cold().is_some() {
+            return None;
+        } else if found.resident_queue_bytes() >= QUEUE_BYTES_MIN {
+            return Some(0);
+        }
+        let mark = found.record.access_mark();
+        (found.has_cold_chunks() || is_worth_it() && self.can_spill(database, found)).then(|| {
+            match self.accesses().are_counted() {
+                true => self.accesses().frequency(mark, now_ms).into(),
+                false => access::last_access_ms(mark, now_ms),
+            }
+        })
     }
 
     /// Spills every value that can be spilled, and all chunks of queues. It visits every key, so it is for tests.
@@ -159,7 +170,7 @@ impl Keyspace {
                 let location = keyspace.location(database, &key);
                 // Half of the keys, so that tests meet queues in both forms.
                 if Slot::of_key(&key).number().is_multiple_of(2) {
-                    let all = Middle { end_bytes: 0, bytes_max: usize::MAX, is_thorough: true };
+                    let all = Middle { bytes_max: usize::MAX, ..OF_UNUSED };
                     keyspace.spill_middle(location, &key, all, &*spill.store);
                 }
                 if keyspace.find(location, &key).is_some_and(|found| keyspace.can_spill(database, found)) {
@@ -169,12 +180,16 @@ impl Keyspace {
         }
     }
 
-    fn spill_key(&mut self, database: usize, key: &[u8], spill: &Spill, middle: Middle) {
+    fn spill_key(&mut self, database: usize, key: &[u8], spill: &Spill) {
         self.in_database(database, |keyspace, database| {
             let location = keyspace.location(database, key);
-            match keyspace.find(location, key).is_some_and(|found| found.resident_queue_bytes() >= QUEUE_BYTES_MIN) {
-                true => drop(keyspace.spill_middle(location, key, middle, &*spill.store)),
-                false => drop(keyspace.spill(location, key, spill)),
+            let found = keyspace.find(location, key).expect("it is a candidate");
+            if found.resident_queue_bytes() >= QUEUE_BYTES_MIN {
+                keyspace.spill_middle(location, key, OF_LONG, &*spill.store);
+            } else if found.has_cold_chunks() {
+                keyspace.spill_middle(location, key, OF_UNUSED, &*spill.store);
+            } else {
+                keyspace.spill(location, key, spill);
             }
         });
     }

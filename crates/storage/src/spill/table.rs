@@ -173,13 +173,13 @@ impl Table {
         }
     }
 
-    fn is_written(&self, block: u32) -> bool {
+    pub(super) fn is_written(&self, block: u32) -> bool {
         self.blocks.get(block as usize).is_some_and(|live_bytes| *live_bytes > 0)
             && !self.unwritten.contains_key(&block)
             && self.open.as_ref().is_none_or(|(open, _)| *open != block)
     }
 
-    /// If the file is too long: a written block to empty. That is the last one if its extents can move forward.
+    /// If the file is too long: a block to empty. That is the last one if its extents can move forward.
     pub(super) fn next_to_compact(&mut self) -> Option<u32> {
         if self.blocks.len() <= self.live_bytes / BLOCK_BYTES * BLOCKS_PER_FOUR_LIVE / 4 + SPARE_BLOCKS {
             return None;
@@ -190,7 +190,7 @@ impl Table {
                 content.resize(BLOCK_BYTES, u8::MAX);
                 self.unwritten.insert(block, Arc::new(content));
             }
-            return Some(last).filter(|last| self.is_written(*last));
+            return Some(last);
         }
         let start = self.cursor.min(last);
         let is_sparse = |block: &u32| self.blocks[*block as usize] <= SPARSE_BYTES && self.is_written(*block);
