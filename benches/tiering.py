@@ -10,6 +10,7 @@ import contextlib
 import json
 import os
 import pathlib
+import shlex
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -36,6 +37,16 @@ def cgroup(limit_bytes: int) -> Iterator[pathlib.Path]:
         yield group / "cgroup.procs"
     finally:
         group.rmdir()
+
+
+@contextlib.contextmanager
+def within(processes: pathlib.Path, program: pathlib.Path | str) -> Iterator[pathlib.Path]:
+    """A script that runs a program in a cgroup."""
+    with tempfile.TemporaryDirectory() as directory:
+        script = pathlib.Path(directory, "run")
+        script.write_text(f'#!/bin/sh\necho $$ > {processes} && exec {shlex.quote(str(program))} "$@"\n')
+        script.chmod(0o700)
+        yield script
 
 
 def fill(server: Server, count: int) -> None:
@@ -67,10 +78,10 @@ def measure_queue(server: Server, count: int) -> dict[str, float]:
 
 def fio_rate(processes: pathlib.Path, size_bytes: int) -> float:
     """Thousands of random reads a second."""
-    with tempfile.TemporaryDirectory() as directory:
+    with tempfile.TemporaryDirectory() as directory, within(processes, "fio") as fio:
         flags = f"--name=cold --filename={directory}/file --size={size_bytes} --rw=randread --bs={VALUE_BYTES}"
         flags += f" --numjobs={COLD_READERS} --group_reporting --time_based --runtime=10 --output-format=json"
-        report = subprocess.check_output(["sh", "-c", f"echo $$ > {processes}; exec fio {flags}"])
+        report = subprocess.check_output([fio, *flags.split()])
     return float(json.loads(report)["jobs"][0]["read"]["iops"]) / 1000
 
 
@@ -81,11 +92,10 @@ def main() -> None:
     options = parser.parse_args()
     resident_bytes = options.resident_mb << 20
     print("| thousands a second | with the limit | without | ratio |\n| --- | --- | --- | --- |")
-    with cgroup(2 * resident_bytes) as processes:
+    with cgroup(2 * resident_bytes) as processes, within(processes, options.cairn.resolve()) as confined:
         for measure, factor in ((measure_keys, 5), (measure_queue, 10)):
             count = factor * 2 * resident_bytes // VALUE_BYTES
-            with started(options.cairn, "--maxmemory-resident", resident_bytes) as server:
-                processes.write_text(str(server.process.pid))
+            with started(confined, "--maxmemory-resident", resident_bytes) as server:
                 limited = measure(server, count)
             with started(options.cairn) as server:
                 unlimited = measure(server, count)

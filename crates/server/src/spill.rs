@@ -9,14 +9,15 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow};
 use node::config::Config;
-use node::{SpillStats, SpillStore, SpilledBytes};
+use node::{Random as _, Replay, SpillStats, SpillStore, SpilledBytes};
 use storage::{SpillFile, SpilledValue};
 
-use crate::process::restart;
+use crate::platform::SystemRandom;
+use crate::process::{allocator, restart};
 
-/// The configuration that a restart keeps. A reference in each cold value would cost memory.
+/// The configuration that a restart keeps; a tool has none. A reference in each cold value would cost memory.
 static CONFIG: OnceLock<Config> = OnceLock::new();
 
 struct Store {
@@ -33,6 +34,15 @@ pub(crate) fn open(config: &Config) -> anyhow::Result<Arc<dyn SpillStore>> {
         SpillFile::open(Path::new(directory)).with_context(|| format!("deleting the spill file in {directory}"))?;
     CONFIG.get_or_init(|| config.clone());
     Ok(Arc::new(Store { file, is_failing: AtomicBool::new(false) }))
+}
+
+/// Lets a tool rebuild a shard that is larger than its memory. It keeps a quarter of that memory for the data.
+pub(crate) fn limit_memory(replay: &Replay) {
+    let path = std::env::temp_dir().join(format!("cairn-spill-{:x}", SystemRandom.next_u64()));
+    // Without the file the replay only needs more memory.
+    if let Some((file, allowed_bytes)) = SpillFile::temporary(path).ok().zip(allocator::allowed_bytes()) {
+        replay.spill_beyond(allowed_bytes / 4, Arc::new(Store { file, is_failing: AtomicBool::new(false) }));
+    }
 }
 
 impl SpillStore for Store {
@@ -88,11 +98,14 @@ fn start_again(file: &SpillFile, why: &io::Error) -> ! {
 }
 
 fn replace_process(file: &SpillFile, why: &io::Error) -> Infallible {
-    tracing::error!(
-        "{} cannot be read: {why}. The server restarts, and loads its data from its snapshots and its log",
-        file.path().display()
+    let failure = format!("{} cannot be read: {why}", file.path().display());
+    let error = CONFIG.get().map_or_else(
+        || anyhow!("{failure}"),
+        |config| {
+            tracing::error!("{failure}. The server restarts, and loads its data from its snapshots and its log");
+            restart::start(&config.run_time_changes())
+        },
     );
-    let error = restart::start(&CONFIG.get().map(Config::run_time_changes).unwrap_or_default());
     // The queue of the log would not be written any more.
     eprintln!("{error}");
     std::process::exit(1)

@@ -116,6 +116,13 @@ impl Replay {
         Ok(Self { replica, users })
     }
 
+    /// Keeps only so much of the data in memory. Call this once, before the snapshot and the first entry.
+    pub fn spill_beyond(&self, resident_bytes: u64, store: Arc<dyn keyspace::SpillStore>) {
+        let tiering = &self.replica.shard.limits.residency.node;
+        tiering.set_store(store);
+        tiering.set_limit(resident_bytes);
+    }
+
     /// Makes the commands of these items fail. `marker` follows the replay, because another item may end it too. Call
     /// this once, before the first entry.
     pub fn skip(&self, items: BTreeSet<ItemId>, marker: Box<dyn CrashMarker>) {

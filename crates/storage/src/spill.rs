@@ -69,15 +69,22 @@ impl SpillFile {
             Err(why) if why.kind() != io::ErrorKind::NotFound => return Err(why),
             _ => (),
         }
-        let (file, table, length_bytes) = Default::default();
-        Ok(Arc::new(Self {
-            path,
-            file,
-            table,
-            length_bytes,
-            ahead_block: u64::MAX.into(),
-            counters: Counters::default(),
-        }))
+        Ok(Self::with(path, OnceLock::new()))
+    }
+
+    /// Creates a file at `path` and removes its name, so that it ends with the process.
+    ///
+    /// # Errors
+    /// If the file cannot be created.
+    pub fn temporary(path: PathBuf) -> io::Result<Arc<Self>> {
+        let file = create(&path)?;
+        fs::remove_file(&path)?;
+        Ok(Self::with(path, file.into()))
+    }
+
+    fn with(path: PathBuf, file: OnceLock<File>) -> Arc<Self> {
+        let (table, length_bytes) = Default::default();
+        Arc::new(Self { path, file, table, length_bytes, ahead_block: u64::MAX.into(), counters: Counters::default() })
     }
 
     /// Where the file is.
@@ -123,10 +130,7 @@ impl SpillFile {
         loop {
             let Some((block, bytes)) = self.table.lock().next_unwritten() else { return Ok(()) };
             if self.file.get().is_none() {
-                let file =
-                    File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(&self.path)?;
-                // Values are read at random, so the kernel must not read their neighbours by itself.
-                _ = fadvise(&file, 0, None, Advice::Random);
+                let file = create(&self.path)?;
                 self.file.get_or_init(|| file);
             }
             self.opened().write_all_at(&bytes, position(block, 0))?;
@@ -244,6 +248,13 @@ impl Drop for SpilledValue {
     fn drop(&mut self) {
         self.file.table.lock().free(self.first);
     }
+}
+
+fn create(path: &Path) -> io::Result<File> {
+    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(path)?;
+    // Values are read at random, so the kernel must not read their neighbours by itself.
+    _ = fadvise(&file, 0, None, Advice::Random);
+    Ok(file)
 }
 
 fn position(block: u32, offset: u32) -> u64 {

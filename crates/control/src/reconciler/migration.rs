@@ -388,12 +388,12 @@ impl MigrationDriver {
         };
         let export = Export::new(self.known.slots.clone(), copy.earlier.replace(now.clone()), now.clone());
         let mut chunks = self.read(export)?;
-        let mut next = chunks.recv().await;
+        let mut next = chunks.recv().await.transpose()?;
         if next.is_none() && (is_last || copy.next_chunk == 0) {
             next = Some(Chunk::default());
         }
         while let Some(chunk) = next {
-            next = chunks.recv().await;
+            next = chunks.recv().await.transpose()?;
             let head = ImportHead {
                 number: self.known.number,
                 term: self.term,
@@ -435,11 +435,12 @@ impl MigrationDriver {
     }
 
     /// Reads the keys on a background thread, so that clients are not delayed.
-    fn read(&self, mut export: Export) -> Result<mpsc::Receiver<Chunk>, StopReason> {
+    fn read(&self, mut export: Export) -> Result<mpsc::Receiver<Result<Chunk, StopReason>>, StopReason> {
         let (sender, chunks) = mpsc::channel(1);
+        let memory = Arc::clone(&self.reconciler.node.resources.stats.memory);
         let reading = async move {
-            while let Some(chunk) = export.next_chunk(CHUNK_BYTES) {
-                if sender.send(chunk).await.is_err() {
+            while let Some(chunk) = export.next_chunk(CHUNK_BYTES, memory.free_bytes()).transpose() {
+                if sender.send(chunk.map_err(StopReason::Undone)).await.is_err() {
                     return;
                 }
                 tokio::task::yield_now().await;

@@ -145,6 +145,14 @@ impl<'a> FrozenKey<'a> {
         matches!(self.body, Body::Cold { .. })
     }
 
+    /// The size of a list or stream that has cold chunks; otherwise 0. Such a value may be larger than the memory.
+    pub fn cold_queue_bytes(&self) -> usize {
+        let Body::OutOfLine { location, .. } = self.body else { return 0 };
+        Some(self.part.value(location))
+            .filter(|value| value.cold_chunks().is_any())
+            .map_or(0, Collection::allocated_bytes)
+    }
+
     /// Its value if that is a string.
     pub fn string(&self) -> Option<StringRef<'_>> {
         match self.body {

@@ -120,7 +120,7 @@ fn machine_bytes() -> Option<u64> {
     Some(info.totalram * unit)
 }
 
-fn allowed_bytes() -> Option<u64> {
+pub(crate) fn allowed_bytes() -> Option<u64> {
     Some(cgroup::limit_bytes(machine_bytes()?, 0))
 }
 

@@ -2,6 +2,9 @@
 //!
 //! Followers give way before leaders, because they serve few reads. Among equals, the shard with the most resident data
 //! does. A shard spills on its own apply thread (`state_machine/spiller.rs`), so the others only wake it.
+//!
+//! A node that is short of memory keeps less than its limit. That happens while a snapshot holds on to the values that
+//! were resident at its start.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
@@ -14,6 +17,9 @@ use tokio::sync::Notify;
 const OVERRUN_SHARE: u64 = 16;
 /// A follower keeps `limit / FOLLOWER_SHARE` for the keys that its leader writes most.
 const FOLLOWER_SHARE: u64 = 16;
+/// The node gives up resident data to keep `limit / FREE_SHARE` of its memory free, but keeps `limit / KEPT_SHARE`.
+const FREE_SHARE: u64 = 4;
+const KEPT_SHARE: u64 = 8;
 
 /// What the shards of a node share.
 #[derive(Default)]
@@ -22,6 +28,8 @@ pub struct Tiering {
     /// 0 means no limit.
     limit_bytes: AtomicU64,
     resident_bytes: AtomicU64,
+    /// By how much the lack of memory lowers the limit.
+    shortage_bytes: AtomicU64,
     /// The last flush of the store has failed.
     is_failing: AtomicBool,
     shares: Mutex<Vec<Weak<Share>>>,
@@ -84,10 +92,24 @@ impl Tiering {
         is_flushed
     }
 
+    /// Whether the node has less free memory than it wants, or has had.
+    pub(crate) fn is_short(&self, free_bytes: u64) -> bool {
+        free_bytes < self.limit_bytes() / FREE_SHARE || self.shortage_bytes.load(Relaxed) > 0
+    }
+
+    /// Records a new measurement of the node's free memory.
+    pub(crate) fn record_free(&self, free_bytes: i64) {
+        let limit_bytes = self.limit_bytes();
+        let room_bytes = self.resident_bytes.load(Relaxed).saturating_add_signed(free_bytes);
+        let kept_bytes =
+            room_bytes.saturating_sub(limit_bytes / FREE_SHARE).clamp(limit_bytes / KEPT_SHARE, limit_bytes);
+        self.shortage_bytes.store(limit_bytes - kept_bytes, Relaxed);
+    }
+
     fn excess_bytes(&self) -> u64 {
         match self.limit_bytes() {
             0 => 0,
-            limit_bytes => self.resident_bytes.load(Relaxed).saturating_sub(limit_bytes),
+            limit => (self.resident_bytes.load(Relaxed) + self.shortage_bytes.load(Relaxed)).saturating_sub(limit),
         }
     }
 
@@ -190,6 +212,10 @@ mod tests {
         assert_eq!(give_way([800, 610, 200]), [false, false, true]);
         assert_eq!(give_way([800, 710, 100]), [true, false, false]);
         assert_eq!(give_way([800, 810, 100]), [true; 3]);
+        give_way([800, 710, 100]);
+        node.record_free(300);
+        assert_eq!([give_way([800, 710, 100]), give_way([700, 710, 100])], [[true, false, false], [false; 3]]);
+        node.record_free(1000);
         shards[0].record_exhausted(true);
         assert_eq!(give_way([800, 710, 100]), [false, true, false]);
     }

@@ -4,7 +4,10 @@
 use std::sync::Arc;
 
 use keyspace::{Frozen, FrozenKey};
-use slot::SlotSet;
+use slot::{Slot, SlotSet};
+
+/// How often a key is in memory while it is sent: as a payload that doubles as it grows, in a chunk, and in a message.
+const COPIES_OF_KEY: u64 = 4;
 
 /// A point-in-time view of a shard's data.
 #[derive(Clone)]
@@ -55,12 +58,15 @@ impl Export {
     ///
     /// The values in a chunk are all of one database. The target gives them one revision, and WATCH could not tell two
     /// keys with the same name and revision apart after SWAPDB.
-    pub fn next_chunk(&mut self, bytes_max: usize) -> Option<Chunk> {
+    ///
+    /// # Errors
+    /// If a key that is not in memory would need more than `free_bytes` to be sent.
+    pub fn next_chunk(&mut self, bytes_max: usize, free_bytes: u64) -> Result<Option<Chunk>, String> {
         let (mut chunk, mut chunk_database) = (Chunk::default(), None);
         loop {
             let Some(&part) = self.parts.last() else {
                 if self.is_at_present {
-                    return (chunk.count > 0).then_some(chunk);
+                    return Ok((chunk.count > 0).then_some(chunk));
                 }
                 self.is_at_present = true;
                 self.parts = parts_of(&self.now.0, &self.slots);
@@ -71,7 +77,13 @@ impl Export {
                 let keys = self.now.0.changed_of_part(part, earlier, &self.slots);
                 for key in keys.skip(self.read) {
                     if chunk.bytes.len() >= bytes_max || *chunk_database.get_or_insert(key.database) != key.database {
-                        return Some(chunk);
+                        return Ok(Some(chunk));
+                    }
+                    if key.cold_queue_bytes() as u64 > free_bytes / COPIES_OF_KEY {
+                        let (slot, megabytes) = (Slot::of_key(key.key).number(), key.cold_queue_bytes() >> 20);
+                        return Err(format!(
+                            "a key of {megabytes} MB in slot {slot} does not fit into the memory of the source"
+                        ));
                     }
                     put_key(&mut chunk, &key);
                     self.read += 1;
@@ -86,7 +98,7 @@ impl Export {
             self.read = 0;
             self.parts.pop();
             if chunk.bytes.len() >= bytes_max {
-                return Some(chunk);
+                return Ok(Some(chunk));
             }
         }
     }

@@ -9,6 +9,7 @@ use keyspace::{Keyspace, Spill, Spilled, Sweep};
 use parking_lot::RwLockWriteGuard;
 use tokio::time::{Instant, timeout};
 
+use crate::limits::node_memory::NodeMemory;
 use crate::limits::tiering::Residency;
 use crate::shard::Shard;
 
@@ -16,6 +17,8 @@ use crate::shard::Shard;
 const STEPS_MAX: usize = 256;
 /// How often an idle shard with cold values looks for work.
 const POLL_EVERY: Duration = Duration::from_millis(250);
+/// How often a node that is short of memory is measured.
+const MEASURE_EVERY: Duration = Duration::from_millis(5);
 /// A shard that had nothing to spill tries again after this time, or when it has grown by `limit / GROWTH_SHARE`.
 const EXHAUSTED_FOR: Duration = Duration::from_secs(1);
 const GROWTH_SHARE: u64 = 64;
@@ -25,6 +28,7 @@ pub(crate) struct Spiller {
     sweep: Sweep,
     /// When the shard had nothing to spill, and its resident size then.
     exhausted: Option<(Instant, u64)>,
+    measured: Option<Instant>,
     is_tiered: bool,
     has_more_work: bool,
 }
@@ -53,6 +57,7 @@ impl Spiller {
         }
         residency.record_leadership(shard.role.serving_state() == crate::ServingState::Leading);
         residency.record(lock.read().resident_bytes() as u64);
+        self.maybe_measure(residency, &shard.stats.node.memory);
         let has_more = self.give_way(residency, spill, |step| {
             let mut data = lock.write();
             let done = step(&mut data.keyspace, now_ms());
@@ -62,6 +67,14 @@ impl Spiller {
         });
         shard.limits.headroom.record_cold(lock.read().cold_bytes() as u64);
         self.has_more_work = residency.node.flush() && (spill.store.compact() || has_more);
+    }
+
+    fn maybe_measure(&mut self, residency: &Residency, memory: &NodeMemory) {
+        if residency.node.is_short(memory.free_bytes()) && self.measured.is_none_or(|at| at.elapsed() >= MEASURE_EVERY)
+        {
+            self.measured = Some(Instant::now());
+            residency.node.record_free(memory.measure().map_or(i64::MAX, |sample| sample.free_bytes));
+        }
     }
 
     /// Spills keys of a snapshot that is being read.

@@ -161,7 +161,8 @@ pub(super) fn similar(keyspace: &Keyspace, args: &mut Args<'_>, context: &Contex
         return Ok(());
     };
     let (query, mut options) = (take_query(set, args)?, Options::parse(args)?);
-    options.is_exact |= set.needs_scan() || set.len() <= options.effort.max(options.count);
+    // A graph from Redis may have elements that no link leads to.
+    options.is_exact |= set.needs_scan() || options.compared_count(set) == set.len();
     let mut found = options.search(set, &query, context)?;
     context.check_memory()?;
     found.truncate(found.partition_point(|link| link.distance() / 2.0 <= options.epsilon).min(options.count));

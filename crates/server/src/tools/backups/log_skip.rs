@@ -181,6 +181,7 @@ impl Skip<'_> {
         let (StoppedNode { dir, opened, held }, group) = (self.node, self.replica.group);
         let threads: Arc<dyn Threads> = Arc::new(OsThreads::new(1, |_| ()));
         let mut replay = Replay::begin(self.replica.hash_key, held.cluster.is_some(), SystemClock, &threads)?;
+        crate::spill::limit_memory(&replay);
         self.terminal
             .print_status("Replaying the log. If this stops or hangs too, `log show` names the next item to skip.");
         let markers = CrashMarkers::open(dir, held)?;

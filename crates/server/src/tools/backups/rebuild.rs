@@ -194,6 +194,7 @@ impl Rebuild<'_> {
         let name = format!("shard {} of {}", short_id(&shard.id), backup.path.display());
         let threads: Arc<dyn Threads> = Arc::new(OsThreads::new(1, |_| ()));
         let mut replay = Replay::begin(shard.hash_key, backup.manifest.is_cluster, SystemClock, &threads)?;
+        crate::spill::limit_memory(&replay);
         let stage = format!("rebuilding shard {} of {}", number + 1, self.selection.shards.len());
         let (runtime, end) = (runtime()?, cut.end_of(group_id(&selected)));
         let comparison =

@@ -123,7 +123,7 @@ async fn copy(
     let now = source.shard.freeze().expect("no script runs");
     let clock_ms = now.clock_ms();
     let mut export = Export::new(slots.clone(), earlier.replace(now.clone()), now);
-    let mut chunks: Vec<_> = std::iter::from_fn(|| export.next_chunk(500)).collect();
+    let mut chunks: Vec<_> = std::iter::from_fn(|| export.next_chunk(500, u64::MAX).unwrap()).collect();
     if chunks.is_empty() {
         chunks.push(Chunk::default());
     }
