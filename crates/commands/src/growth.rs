@@ -78,8 +78,8 @@ pub fn allocation_estimate(
     if growth(spec, arguments) == Growth::Length {
         return Ok(0);
     }
-    let mut context = context.in_database(context.database);
-    context.no_touch = true;
+    let (loading, mut context) = (context.loading, context.in_database(context.database));
+    (context.loading, context.no_touch) = (loading, true);
     context.ignore_missed();
     let present = || keyspace.key_bytes(&context, arguments.get(1)?);
     let bytes = match spec.growth {

@@ -1,9 +1,9 @@
 //! Cold values: a key keeps its name, type, TTL and revision in memory, and its value moves to a [`SpillStore`]. A long
-//! list or stream stays in memory, and only the chunks of its middle move (`cold/queue.rs`).
+//! list or stream stays in memory, and only the chunks of its middle move (`structures/queue.rs`).
 //!
 //! Whether a value is cold is no replicated state, and no command can tell. There is one way back:
 //!
-//! * A read gets a value through `Found::content`. That loads a cold value, which stays in `cold/loaded.rs` until
+//! * A read gets a value through `Found::content`. That loads a cold value, which stays in `keyspace/loaded.rs` until
 //!   [`Keyspace::keep_loaded`] makes it resident.
 //! * A change in place begins with [`Keyspace::warm`], which makes the value resident.
 //! * Replacing or removing a key, and reading or changing its TTL, load nothing.
@@ -11,15 +11,13 @@
 //!
 //! Values of modules, indexed hashes and hashes with field TTLs stay resident, because indexes refer to their content.
 
-pub(crate) mod loaded;
-pub(crate) mod queue;
+mod queues;
 mod sweep;
 
 use triomphe::Arc;
 
-pub use self::loaded::ColdKey;
 pub use self::sweep::{Spilled, Sweep};
-use crate::context::Context;
+use crate::context::{Context, Loading};
 use crate::keyspace::{Found, KeyLocation, Keyspace};
 use crate::layout::part::Stamp;
 use crate::layout::record::{Body, Record};
@@ -27,59 +25,8 @@ use crate::layout::records::allocated_bytes;
 use crate::layout::stored::{ColdValue, Content, NewBody, Stored};
 use crate::settings::Settings;
 use crate::snapshot::frozen::FrozenKey;
+use crate::spill_store::SpillStore;
 use crate::values::collection::{Collection, Value, ValueType};
-
-/// Keeps bytes outside of the memory.
-pub trait SpillStore: Send + Sync {
-    /// Takes bytes without any I/O. `None` if there is no room; the value then stays resident.
-    fn write(&self, bytes: &[u8]) -> Option<Box<dyn SpilledBytes>>;
-
-    /// Moves what was written out of the memory. Returns false if that fails; the bytes stay readable.
-    fn flush(&self) -> bool {
-        true
-    }
-
-    /// Reclaims some of the room of dropped bytes. Returns whether there is more to do.
-    fn compact(&self) -> bool {
-        false
-    }
-
-    /// The store's size and its counters.
-    fn stats(&self) -> SpillStats {
-        SpillStats::default()
-    }
-}
-
-/// The size of a [`SpillStore`], and what it has done since the start.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct SpillStats {
-    /// The length of its file.
-    pub file_bytes: u64,
-    /// How many values and chunks were written.
-    pub write_count: u64,
-    /// How many were read.
-    pub read_count: u64,
-    /// How long those reads have taken.
-    pub read_ns: u64,
-}
-
-/// Bytes in a [`SpillStore`]. Dropping them frees their room.
-pub trait SpilledBytes: Send + Sync {
-    /// Returns the bytes. It must not return if it cannot, because an error reply on one replica would make the replicas
-    /// differ.
-    fn read(&self) -> Vec<u8>;
-
-    /// Like [`Self::read`], if the bytes that were written next to these are likely to be read soon.
-    fn read_in_sequence(&self) -> Vec<u8> {
-        self.read()
-    }
-
-    /// Announces a [`Self::read`].
-    fn read_ahead(&self) {}
-
-    /// Writes and flushes other bytes to the same store.
-    fn write_beside(&self, bytes: &[u8]) -> Option<Box<dyn SpilledBytes>>;
-}
 
 /// Where values are spilled, and how they are encoded.
 #[derive(Clone)]
@@ -92,22 +39,9 @@ pub struct Spill {
     pub decode: fn(&[u8]) -> Value,
 }
 
-/// What a read does when it meets a cold value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Loading {
-    /// It loads the value.
-    Always,
-    /// It loads the value, or fails if all loaded values together would exceed [`Context::working_bytes_max`].
-    WithinMemory,
-    /// It is cut short, so that it can run again on a thread that may wait for the disk.
-    Never,
-    /// As `Never`, for a read that takes no elements of a list or stream.
-    NeverWholeValues,
-}
-
 impl<'a> Found<'a> {
     /// The handle of the key's value, if the whole value is cold.
-    fn cold(self) -> Option<&'a Arc<ColdValue>> {
+    pub(crate) fn cold(self) -> Option<&'a Arc<ColdValue>> {
         let Body::Cold { location, .. } = self.record.body else { return None };
         Some(self.part.cold_value(location))
     }
@@ -151,8 +85,8 @@ impl Keyspace {
         let missing = found.cold().filter(|cold| !self.loaded.contains(cold));
         let is_admitted = match context.loading {
             Loading::Always => true,
-            Loading::WithinMemory => missing.is_none_or(|cold| {
-                self.loaded.bytes() + cold.bytes <= context.working_bytes_max || context.allocate(usize::MAX).is_ok()
+            Loading::UpTo(bytes_max) => missing.is_none_or(|cold| {
+                self.loaded.bytes() + cold.bytes <= bytes_max || context.allocate(usize::MAX).is_ok()
             }),
             Loading::Never => missing.is_none() && !found.has_cold_chunks(),
             Loading::NeverWholeValues => missing.is_none(),
@@ -190,7 +124,10 @@ impl Keyspace {
         let bytes = found.allocated_bytes().saturating_sub(allocated_bytes(&record));
         let cold = Arc::new(ColdValue { value_type, bytes, spilled, decode: spill.decode });
         let stamp = found.stamp();
+        let discarded_count = self.effects.discarded.len();
         self.store_at(location, key, NewBody::Cold(cold), &stamp);
+        // Nobody takes the effects of spilling, so the old value is freed here.
+        self.effects.discarded.truncate(discarded_count);
         Some(())
     }
 
@@ -203,7 +140,7 @@ impl Keyspace {
         self.make_resident(location, key, &value);
     }
 
-    fn make_resident(&mut self, location: KeyLocation, key: &[u8], value: &Value) {
+    pub(crate) fn make_resident(&mut self, location: KeyLocation, key: &[u8], value: &Value) {
         let stamp = self.find(location, key).expect("the key is cold").stamp();
         self.store_at(location, key, Content::of(value).into(), &stamp);
     }

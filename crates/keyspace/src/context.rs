@@ -4,7 +4,6 @@ use std::cell::{Cell, RefCell};
 
 use slot::Slot;
 
-use crate::cold::Loading;
 use crate::error::DataError;
 use crate::text::glob::{matches_glob, matches_glob_within};
 
@@ -15,6 +14,20 @@ pub const DATABASE_COUNT: usize = 16;
 const ELEMENTS_PER_STEP: usize = 4;
 /// Reading this many bytes, of a pattern or of a text that is searched, counts as one step too.
 const SEARCHED_BYTES_PER_STEP: usize = 32;
+
+/// What a read does when it meets a cold value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loading {
+    /// It loads the value.
+    Always,
+    /// It loads the value. If all loaded values together would exceed this size, it fails like a command that exceeds
+    /// [`Context::working_bytes_max`].
+    UpTo(usize),
+    /// It is cut short, so that it can run again on a thread that may wait for the disk.
+    Never,
+    /// As `Never`, for a read that takes no elements of a list or stream.
+    NeverWholeValues,
+}
 
 /// The version of the commands' behaviour. The format of the log entry selects it, so an entry has the same result on
 /// every release that can read it. `commands::semantics` lists the differences.
@@ -88,7 +101,7 @@ pub struct Context {
     searched_bytes: Cell<usize>,
     /// Set when [`Self::metered`] or a search has left out elements. The command's reply is then void.
     pub is_cut_short: Cell<bool>,
-    /// What the command does at a cold value. Only a read may have another value than [`Loading::Always`].
+    /// What the command does at a cold value. If that cuts a write short, the caller must discard its changes.
     pub loading: Loading,
     /// Set when `loading` has cut the command short.
     pub has_met_cold_value: Cell<bool>,
@@ -135,6 +148,12 @@ impl Context {
             loading: Loading::Always,
             has_met_cold_value: Cell::new(false),
         }
+    }
+
+    /// Limits the memory for the command's work, and for the cold values that it loads.
+    pub const fn limit_memory(&mut self, bytes_max: usize) {
+        self.working_bytes_max = bytes_max;
+        self.loading = Loading::UpTo(bytes_max);
     }
 
     /// Counts memory that the command is about to allocate, and keeps until it ends. Once that fails, it always does.

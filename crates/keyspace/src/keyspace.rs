@@ -1,5 +1,6 @@
 //! The `Keyspace` type and the location of a key in it. The submodules read, write and restore keys.
 
+mod loaded;
 mod modules;
 mod reading;
 mod restoring;
@@ -9,13 +10,14 @@ use std::collections::BTreeSet;
 
 use slot::Slot;
 
+pub use self::loaded::ColdKey;
+use self::loaded::Loaded;
 pub use self::modules::ModuleEdit;
 
 use crate::changes::deletions::Deletions;
 use crate::changes::effects::Effects;
 use crate::changes::events::EventClasses;
 use crate::changes::undo_log::UndoLog;
-use crate::cold::loaded::Loaded;
 use crate::context::DATABASE_COUNT;
 use crate::error::DataError;
 use crate::indexing::Indexing;

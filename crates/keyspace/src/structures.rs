@@ -4,3 +4,4 @@ pub(crate) mod big;
 pub(crate) mod block;
 pub(crate) mod fenwick;
 pub(crate) mod ordered;
+pub(crate) mod queue;

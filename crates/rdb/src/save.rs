@@ -1,12 +1,16 @@
 //! Writes a whole value for DUMP and RDB files. It uses the formats of Redis 7.0, the oldest version that must be able
 //! to read them.
 
-use keyspace::{Collection, HashValue, ListValue, SetEncoding, SetValue, SortedSetValue, StringRef, Value};
+use keyspace::{
+    Collection, HashValue, ListValue, SetEncoding, SetValue, SortedSetValue, StreamValue, StringRef, Value,
+};
 
 use crate::number::write_length;
+use crate::stream::{self, redis8};
 use crate::string::WriteString;
 use crate::value_type::{
-    HASH, HASH_EXPIRING, HASH_PACKED, LIST_PIECES, SET, SET_INTEGERS, SORTED_SET, SORTED_SET_PACKED, STRING,
+    HASH, HASH_EXPIRING, HASH_PACKED, LIST_PIECES, SET, SET_INTEGERS, SORTED_SET, SORTED_SET_PACKED, STREAM_7,
+    STREAM_8_8, STRING,
 };
 use crate::write::{FieldTtls, ValueOutput, integers, packed, packed_scores, write_expiry, write_list_chunk};
 
@@ -18,7 +22,7 @@ pub(crate) fn save_value(out: &mut Vec<u8>, value: &Value, string: WriteString) 
         Value::Collection(Collection::List(list)) => save_list(out, list, string),
         Value::Collection(Collection::Set(set)) => save_set(out, set, string),
         Value::Collection(Collection::SortedSet(set)) => save_sorted_set(out, set, string),
-        Value::Collection(Collection::Stream(stream)) => crate::stream::save(out, stream, string),
+        Value::Collection(Collection::Stream(stream)) => save_whole_stream(out, stream, None, string),
         Value::Collection(Collection::Hash(hash)) => save_hash(out, hash, string),
         Value::Collection(Collection::Module(value)) => crate::module::save(out, b"", value, string),
     }
@@ -27,9 +31,38 @@ pub(crate) fn save_value(out: &mut Vec<u8>, value: &Value, string: WriteString) 
 /// Like [`save_value`], but a stream gets the format of Redis 8.8 if the format of 7.0 would lose some of its state at
 /// `now_ms`.
 pub(crate) fn save_with_producers(out: &mut Vec<u8>, value: &Value, now_ms: u64, string: WriteString) {
-    let Value::Collection(Collection::Stream(stream)) = value else { return save_value(out, value, string) };
+    match value {
+        Value::Collection(Collection::Stream(stream)) => save_whole_stream(out, stream, Some(now_ms), string),
+        _ => save_value(out, value, string),
+    }
+}
+
+fn save_whole_stream(out: &mut Vec<u8>, stream: &StreamValue, producers_ms: Option<u64>, string: WriteString) {
     let mut output = ValueOutput { out, bytes_max: usize::MAX, string, field_ttls: FieldTtls::Valkey };
-    crate::stream::save_from(stream, 0, Some(now_ms), &mut output);
+    save_stream(stream, 0, producers_ms, &mut output);
+}
+
+/// Writes a stream for Redis, starting at the chunk `from`. Returns the chunk at which to continue. The stream gets the
+/// format of Redis 8.8 if that of 7.0 would lose some of its state at the time `producers_ms`.
+pub(crate) fn save_stream(
+    stream: &StreamValue,
+    from: usize,
+    producers_ms: Option<u64>,
+    output: &mut ValueOutput<'_>,
+) -> Option<usize> {
+    let redis8_ms = producers_ms.filter(|now_ms| redis8::needs_redis_8(stream, *now_ms));
+    output.head(from, if redis8_ms.is_some() { STREAM_8_8 } else { STREAM_7 }, stream.chunk_count());
+    let string = output.string;
+    let next = output.elements(from, stream.chunks_at(from), |out, (first, listpack)| {
+        string(out, &first.to_bytes());
+        string(out, &listpack);
+    });
+    match redis8_ms {
+        _ if next.is_some() => (),
+        Some(now_ms) => redis8::save_behind_chunks(output.out, stream, now_ms),
+        None => stream::save_behind_chunks(output.out, stream),
+    }
+    next
 }
 
 /// Removes the empty chunks of a stream, because Redis 8.8 refuses a file or a payload that has one.

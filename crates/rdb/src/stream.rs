@@ -33,9 +33,8 @@ use keyspace::{
 
 use crate::input::{Input, Read, bad};
 use crate::number::{read_length, write_length};
-use crate::string::{STREAM_CHUNK_BYTES_MAX, WriteString, read_string, read_string_up_to, write_string};
-use crate::value_type::{STREAM, STREAM_5, STREAM_7, STREAM_8_6, STREAM_8_8, STREAM_WHOLE};
-use crate::write::{FieldTtls, ValueOutput};
+use crate::string::{STREAM_CHUNK_BYTES_MAX, read_string, read_string_up_to, write_string};
+use crate::value_type::{STREAM, STREAM_5, STREAM_8_6, STREAM_8_8, STREAM_WHOLE};
 
 /// The name of the placeholder consumer that owns the entries released by XNACK, in the format of Redis 7.0.
 const NOBODY: &[u8] = b"";
@@ -117,37 +116,8 @@ pub(crate) fn write_piece(out: &mut Vec<u8>, piece: &Piece<'_>) {
     write_behind_chunks(out, piece, Form::Snapshot);
 }
 
-/// Writes a whole stream in the format of Redis 7.0. The function `string` writes its chunks, with or without
-/// compression.
-pub(crate) fn save(out: &mut Vec<u8>, stream: &StreamValue, string: WriteString) {
-    let mut output = ValueOutput { out, bytes_max: usize::MAX, string, field_ttls: FieldTtls::Valkey };
-    save_from(stream, 0, None, &mut output);
-}
-
-/// Writes a stream for Redis, starting at the chunk `from`. Returns the chunk at which to continue. The stream gets the
-/// format of Redis 8.8 if that of 7.0 would lose some of its state at the time `producers_ms`.
-pub(crate) fn save_from(
-    stream: &StreamValue,
-    from: usize,
-    producers_ms: Option<u64>,
-    output: &mut ValueOutput<'_>,
-) -> Option<usize> {
-    let redis8_ms = producers_ms.filter(|now_ms| redis8::needs_redis_8(stream, *now_ms));
-    output.head(from, if redis8_ms.is_some() { STREAM_8_8 } else { STREAM_7 }, stream.chunk_count());
-    let string = output.string;
-    let next = output.elements(from, stream.chunks_at(from), |out, (first, listpack)| {
-        string(out, &first.to_bytes());
-        string(out, &listpack);
-    });
-    match redis8_ms {
-        _ if next.is_some() => (),
-        Some(now_ms) => redis8::save_behind_chunks(output.out, stream, now_ms),
-        None => save_behind_chunks(output.out, stream),
-    }
-    next
-}
-
-fn save_behind_chunks(out: &mut Vec<u8>, stream: &StreamValue) {
+/// Writes what follows the chunks of a stream, in the format of Redis 7.0.
+pub(crate) fn save_behind_chunks(out: &mut Vec<u8>, stream: &StreamValue) {
     let (mut released, mut has_nobody) = (Vec::new(), false);
     for piece in pieces(stream, stream.chunk_count()) {
         match piece {

@@ -11,10 +11,9 @@ use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context as _, anyhow};
 use node::config::Config;
-use node::{Random as _, Replay, SpillStats, SpillStore, SpilledBytes};
+use node::{Replay, SpillStats, SpillStore, SpilledBytes};
 use storage::{SpillFile, SpilledValue};
 
-use crate::platform::SystemRandom;
 use crate::process::{allocator, restart};
 
 /// The configuration that a restart keeps; a tool has none. A reference in each cold value would cost memory.
@@ -38,7 +37,7 @@ pub(crate) fn open(config: &Config) -> anyhow::Result<Arc<dyn SpillStore>> {
 
 /// Lets a tool rebuild a shard that is larger than its memory. It keeps a quarter of that memory for the data.
 pub(crate) fn limit_memory(replay: &Replay) {
-    let path = std::env::temp_dir().join(format!("cairn-spill-{:x}", SystemRandom.next_u64()));
+    let path = std::env::temp_dir().join(format!("cairn-spill-{}", std::process::id()));
     // Without the file the replay only needs more memory.
     if let Some((file, allowed_bytes)) = SpillFile::temporary(path).ok().zip(allocator::allowed_bytes()) {
         replay.spill_beyond(allowed_bytes / 4, Arc::new(Store { file, is_failing: AtomicBool::new(false) }));

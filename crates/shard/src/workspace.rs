@@ -21,6 +21,8 @@ pub enum KeyRefusal {
     NotServed,
     /// Another transaction has locked the key.
     Conflict,
+    /// The key is cold, and the memory has no room for it beside the others.
+    NoMemory,
 }
 
 /// The state of one transaction on one shard, before the transaction is prepared.
@@ -34,6 +36,8 @@ pub struct Workspace {
     seed: u64,
     write_bytes: usize,
     grown_bytes: u64,
+    /// The size of the copied values that were cold.
+    loaded_bytes: usize,
     has_seen_expiry: bool,
     /// See [`Context::working_bytes_max`].
     pub working_bytes_max: usize,
@@ -53,6 +57,7 @@ impl Workspace {
             seed,
             write_bytes: 0,
             grown_bytes: 0,
+            loaded_bytes: 0,
             has_seen_expiry: false,
             working_bytes_max: usize::MAX,
         }
@@ -80,7 +85,7 @@ impl Workspace {
     /// Copies a key into the workspace, unless it is there.
     ///
     /// # Errors
-    /// If the key is locked, or on another shard.
+    /// If the key is locked, on another shard, or too much to load.
     pub fn open_key(&mut self, data: &Data, database: u8, key: &[u8]) -> Result<(), KeyRefusal> {
         if !self
             .slots
@@ -96,6 +101,13 @@ impl Workspace {
         let context = Context::of_entry(usize::from(database), self.part.time_ms, 0);
         reads.push(Precondition { database, key: key.to_vec(), mark: data.watch_mark(&context, key) });
         self.has_seen_expiry |= data.expires_between(context.database, key, data.clock_ms(), context.now_ms);
+        if let Some(cold) = data.is_tiered().then(|| data.cold_key(context.database, key)).flatten() {
+            self.loaded_bytes += cold.bytes();
+            // A write copies the value once more.
+            if self.loaded_bytes > self.working_bytes_max / 2 {
+                return Err(KeyRefusal::NoMemory);
+            }
+        }
         self.keyspace.copy_key_from(data, context.database, key);
         if data.transactions.is_locked(Some(key)) { Err(KeyRefusal::Conflict) } else { Ok(()) }
     }
@@ -197,7 +209,7 @@ impl Workspace {
 
     fn context_of(&self, operation: &Operation) -> Context {
         let mut context = self.part.context(operation, self.seed);
-        context.working_bytes_max = self.working_bytes_max;
+        context.limit_memory(self.working_bytes_max);
         context
     }
 

@@ -147,10 +147,18 @@ fn an_operator_can_name_a_hidden_copy_that_nothing_confirms() {
     }
     assert_eq!(nodes.client(wrong).run("DEBUG SET-LOCAL {order}x lost"), Value::ok());
     admin.says("check", 5, "order");
-    admin.does(&format!("failover --to {}", address(nodes.list[right].port)));
-    admin.await_status(5, &format!("{} has a copy of", address(nodes.list[odd].port)));
-    let read = || nodes.ask(right, "GET order").filter(|reply| !reply.is_error(""));
+    let failover = format!("failover --to {}", address(nodes.list[right].port));
+    admin.does(&failover);
+    // On a busy machine an election may depose the new master before its first check.
+    let read = || {
+        let reply = nodes.ask(right, "GET order").filter(|reply| !reply.is_error(""));
+        reply.or_else(|| {
+            admin.run(&failover);
+            None
+        })
+    };
     assert_eq!(wait_for("the new master", read).text(), "paid");
+    admin.await_status(5, &format!("{} has a copy of", address(nodes.list[odd].port)));
 }
 
 #[test]

@@ -440,7 +440,7 @@ impl MigrationDriver {
         let memory = Arc::clone(&self.reconciler.node.resources.stats.memory);
         let reading = async move {
             while let Some(chunk) = export.next_chunk(CHUNK_BYTES, memory.free_bytes()).transpose() {
-                if sender.send(chunk.map_err(StopReason::Undone)).await.is_err() {
+                if sender.send(chunk.map_err(|why| StopReason::Undone(why.to_string()))).await.is_err() {
                     return;
                 }
                 tokio::task::yield_now().await;

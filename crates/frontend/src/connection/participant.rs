@@ -62,7 +62,11 @@ enum Failure {
 
 impl From<KeyRefusal> for Failure {
     fn from(refusal: KeyRefusal) -> Self {
-        if refusal == KeyRefusal::Conflict { Self::Conflict } else { Self::NotHere }
+        match refusal {
+            KeyRefusal::Conflict => Self::Conflict,
+            KeyRefusal::NotServed => Self::NotHere,
+            KeyRefusal::NoMemory => Self::Error(NODE_OOM),
+        }
     }
 }
 
@@ -180,6 +184,7 @@ impl Connection {
                 // Without a workspace, the earlier steps have run on another leader or connection.
                 None => known.workspace.take().ok_or(Failure::NotHere)?,
             };
+            workspace.working_bytes_max = shard.limits.working_bytes_max();
             open_keys(&mut workspace, &data, &run, touches)?;
             workspace
         };

@@ -312,7 +312,7 @@ impl Session {
             }
             number += 1;
             let mut context = Context::of_read(database, first.now_ms, first.wall_ms, first.seed ^ number);
-            context.working_bytes_max = self.replica.shard.limits.working_bytes_max();
+            context.limit_memory(self.replica.shard.limits.working_bytes_max());
             let arguments = stored(transaction.raw(queued), &mut ranges);
             let mark = data.mark();
             match queued.spec.handler {

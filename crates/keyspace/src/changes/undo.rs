@@ -34,6 +34,11 @@ impl Keyspace {
         });
     }
 
+    /// Whether the undo log is on.
+    pub fn has_undo_log(&self) -> bool {
+        self.undo_log.is_running()
+    }
+
     /// Stops the undo log and keeps the changes. Old values that are slow to free go to `Effects::discarded`. A
     /// database that was flushed since [`Keyspace::begin_undo`] appears in the effects only now.
     pub fn keep_changes(&mut self) {

@@ -5,13 +5,14 @@
 
 use slot::Slot;
 
-use super::queue::Middle;
-use super::{Spill, SpillStore};
+use super::Spill;
 use crate::context::DATABASE_COUNT;
 use crate::keyspace::{Found, KeyLocation, Keyspace};
 use crate::layout::part::Partition;
 use crate::layout::span::SPAN_COUNT;
 use crate::removal::access;
+use crate::spill_store::SpillStore;
+use crate::structures::queue::Middle;
 use crate::values::collection::Collection;
 
 /// A smaller value saves too little, because a cold one takes about a hundred bytes.
@@ -41,6 +42,9 @@ pub struct Sweep {
     part: usize,
     /// Whether this round has spilled anything.
     has_spilled: bool,
+    /// Leaves out the partitions that a frozen view shares. Spilling there frees nothing until the view ends, and copies
+    /// the other values of the partition.
+    pub skips_shared: bool,
 }
 
 /// The result of a step.
@@ -64,13 +68,15 @@ impl Sweep {
     fn next<'a>(&mut self, keyspace: &'a Keyspace) -> Option<(usize, &'a Partition)> {
         loop {
             let Some(database) = keyspace.databases.iter().chain(&keyspace.importing).nth(self.database) else {
-                *self = Self { has_spilled: self.has_spilled, ..Self::default() };
+                self.database = 0;
                 return None;
             };
             while let Some(database) = database.as_ref().filter(|_| self.span < SPAN_COUNT) {
-                if let Some(span) = database.spans[self.span].as_ref().filter(|span| self.part < span.part_count()) {
+                while let Some(span) = database.spans[self.span].as_ref().filter(|span| self.part < span.part_count()) {
                     self.part += 1;
-                    return Some((self.database, span.part_at(self.part - 1)));
+                    if !self.skips_shared || span.is_unique() && span.is_part_unique(self.part - 1) {
+                        return Some((self.database, span.part_at(self.part - 1)));
+                    }
                 }
                 (self.span, self.part) = (self.span + 1, 0);
             }

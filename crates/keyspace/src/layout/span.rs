@@ -114,6 +114,11 @@ impl SlotSpan {
         &self.parts[index].part
     }
 
+    /// Whether no other span has the partition with this index.
+    pub(crate) fn is_part_unique(&self, index: usize) -> bool {
+        self.parts[index].part.is_unique()
+    }
+
     /// The first position of the partition with this index, which must be below the number of partitions.
     pub(crate) fn start_of(&self, index: usize) -> u64 {
         self.parts[index].start

@@ -2,8 +2,8 @@
 
 use triomphe::Arc;
 
-use crate::cold::SpilledBytes;
 use crate::layout::record::Body;
+use crate::spill_store::SpilledBytes;
 use crate::values::collection::{Collection, Value, ValueType};
 
 /// The value of a key, borrowed from wherever it is.

@@ -18,9 +18,9 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use crate::changes::edit::Edit;
-use crate::cold::queue::{ColdChunks, Queue};
 use crate::digest::Digest;
 use crate::settings::Settings;
+use crate::structures::queue::{ColdChunks, Queue};
 use crate::values::collection::{CollectionValue, ValueType, collection_variant};
 use chunk::Chunk;
 use chunked::Chunked;

@@ -29,17 +29,17 @@ use std::borrow::Cow;
 use triomphe::Arc;
 
 use crate::changes::effects::DISCARD_BYTES_MIN;
-use crate::cold::SpillStore;
-use crate::cold::queue::{ColdChunks, Queue, QueueChunk};
 use crate::digest::Digest;
 use crate::settings::Settings;
+use crate::spill_store::SpillStore;
 use crate::structures::ordered::OrderedMap;
+use crate::structures::queue::{ColdChunks, Queue, QueueChunk};
 use crate::values::collection::{CollectionValue, ValueType, collection_variant};
-use chunk::Chunk;
 pub use chunk::StreamEntry;
+use chunk::{Chunk, ReadChunk};
 pub use group::{Pending, StreamConsumer, StreamGroup, StreamName};
 pub use id::StreamId;
-use piece::{Piece, ReadChunk};
+use piece::Piece;
 pub use producers::{IdempotentId, ProducerLimits, ProducerRecord, Producers};
 pub use trim::{References, Trim, TrimPlan, TrimTo};
 

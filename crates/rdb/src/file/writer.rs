@@ -11,7 +11,7 @@ use keyspace::{Collection, DATABASE_COUNT, Frozen, FrozenKey, Keyspace, SetEncod
 use super::{ABOUT, DATABASE, END, EXPIRETIME_MS, INDEX_FIELD, LIBRARY, MODULE_FIELD, SIZES};
 use crate::number::write_length;
 use crate::payload::{CHECKSUM, Definitions};
-use crate::save::save_value;
+use crate::save::{save_stream, save_value};
 use crate::stream::redis8::needs_redis_8;
 use crate::string::{WriteString, write_compressed, write_string};
 use crate::write::{FieldTtls, ValueOutput, write_value};
@@ -274,7 +274,7 @@ fn write_key(
         if key.is_cold() {
             output.bytes_max = usize::MAX;
         }
-        crate::stream::save_from(stream.without_empty_chunks().as_ref().unwrap_or(stream), from, producers_ms, output)
+        save_stream(stream.without_empty_chunks().as_ref().unwrap_or(stream), from, producers_ms, output)
     } else if !is_of_module && !is_big(key) && (output.field_ttls == FieldTtls::Valkey || !has_field_expiries(key)) {
         save_value(output.out, &key.to_value(), string);
         None

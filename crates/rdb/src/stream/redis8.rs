@@ -26,7 +26,7 @@ pub fn needs_redis_8(stream: &StreamValue, now_ms: u64) -> bool {
 }
 
 /// Writes what follows the chunks of a stream, in the format of Redis 8.8.
-pub(super) fn save_behind_chunks(out: &mut Vec<u8>, stream: &StreamValue, now_ms: u64) {
+pub(crate) fn save_behind_chunks(out: &mut Vec<u8>, stream: &StreamValue, now_ms: u64) {
     // The ids that XNACK has released. They are buffered, and written at the end of the current consumer group.
     let mut released = Vec::new();
     for piece in pieces(stream, stream.chunk_count()) {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use commands::{Flags, Growth, Handler, NOT_SERVED, ScriptCommand, Spec, TooMuchWork};
-use keyspace::Context;
+use keyspace::{Context, Loading};
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, ErrorLine, Reply};
 use slot::Slot;
@@ -273,9 +273,24 @@ impl Evaluation<'_> {
         if commands::growth(spec, arguments) == Growth::Length {
             return Ok(0);
         }
+        if self.loads_too_much(spec, arguments, database) {
+            return Ok(u64::MAX);
+        }
         let mut context = Context::of_entry(usize::from(database), self.header.now_ms, 0);
         context.working_bytes_max = self.working_bytes_max(spec);
+        context.loading = Loading::UpTo(self.loaded_bytes_max());
         commands::allocation_estimate(spec, self.overlay.keys_of(spec, arguments, &context), arguments, &context)
+    }
+
+    /// How much of cold values a batch may load. A write copies them once more.
+    fn loaded_bytes_max(&self) -> usize {
+        if self.data.is_tiered() { self.shard.limits.working_bytes_max() / 2 } else { usize::MAX }
+    }
+
+    /// Whether the cold values that a command names do not fit beside those that are loaded.
+    fn loads_too_much(&self, spec: &Spec, arguments: Arguments<'_>, database: u8) -> bool {
+        let cold_bytes = self.overlay.bytes_to_load(spec, arguments, usize::from(database));
+        cold_bytes > 0 && self.data.loaded_bytes() + cold_bytes > self.loaded_bytes_max()
     }
 
     /// Whether a write names large keys so often that it would block its shard for minutes or days.
@@ -315,6 +330,9 @@ impl Evaluation<'_> {
         is_in_script: bool,
         reply: &mut Reply,
     ) -> Result<(), &'static str> {
+        if self.loads_too_much(spec, arguments, database) {
+            return Err(NODE_OOM);
+        }
         let command = LoggedCommand { arguments, database, seed: self.next_seed(is_in_script), is_in_script };
         let mut context = command.context(self.header.now_ms);
         context.semantics = self.semantics;
@@ -322,6 +340,7 @@ impl Evaluation<'_> {
         // Apply runs any other command as the client has sent it, and must get the same result.
         if commands::logged_growth(spec, arguments) == Growth::OfValues {
             context.working_bytes_max = self.working_bytes_max(spec);
+            context.loading = Loading::UpTo(self.loaded_bytes_max());
             if (spec.is_write() || self.is_dry_run()) && self.repeats_too_much(spec, arguments, database) {
                 return Err(TOO_MUCH_REPEATED);
             }

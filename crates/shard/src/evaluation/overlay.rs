@@ -92,6 +92,17 @@ impl<'a> Overlay<'a> {
         &copies.keyspace
     }
 
+    /// The size of the cold values that a command names and would load. A private copy of a key loads it too.
+    pub(super) fn bytes_to_load(&self, spec: &Spec, arguments: Arguments<'_>, database: usize) -> usize {
+        if !self.data.is_tiered() {
+            return 0;
+        }
+        let may_copy = self.writes > 0 || self.is_logged(spec);
+        let keys = named_keys(spec, arguments).enumerate();
+        let loaded = keys.filter(|(number, _)| may_copy || spec.needs_value(*number, arguments));
+        loaded.filter_map(|(_, key)| self.data.cold_key(database, key)).map(|cold| cold.bytes()).sum()
+    }
+
     pub(super) fn read(&mut self, spec: &Spec, arguments: Arguments<'_>, context: &Context, reply: &mut Reply) {
         let data = self.data;
         let keyspace = self.keys_of(spec, arguments, context);

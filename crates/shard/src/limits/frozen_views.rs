@@ -63,6 +63,10 @@ impl FrozenViews {
         ViewGuard(Arc::clone(self))
     }
 
+    pub(super) fn is_any(&self) -> bool {
+        self.count.load(Relaxed) > 0
+    }
+
     #[inline]
     pub(super) fn is_short(&self) -> bool {
         self.is_short.load(Relaxed)

@@ -153,6 +153,10 @@ impl NodeMemory {
         self.views.open()
     }
 
+    pub(crate) fn has_views(&self) -> bool {
+        self.views.is_any()
+    }
+
     /// Whether the work on frozen views should stop, because the node has no memory for the copies that they cause.
     #[inline]
     pub fn is_short_for_views(&self) -> bool {

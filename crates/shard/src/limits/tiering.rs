@@ -17,8 +17,7 @@ use tokio::sync::Notify;
 const OVERRUN_SHARE: u64 = 16;
 /// A follower keeps `limit / FOLLOWER_SHARE` for the keys that its leader writes most.
 const FOLLOWER_SHARE: u64 = 16;
-/// The node gives up resident data to keep `limit / FREE_SHARE` of its memory free, but keeps `limit / KEPT_SHARE`.
-const FREE_SHARE: u64 = 4;
+/// A node that is short of memory still keeps `limit / KEPT_SHARE` of its data there.
 const KEPT_SHARE: u64 = 8;
 
 /// What the shards of a node share.
@@ -92,17 +91,16 @@ impl Tiering {
         is_flushed
     }
 
-    /// Whether the node has less free memory than it wants, or has had.
-    pub(crate) fn is_short(&self, free_bytes: u64) -> bool {
-        free_bytes < self.limit_bytes() / FREE_SHARE || self.shortage_bytes.load(Relaxed) > 0
+    /// Whether a lack of memory lowers the limit.
+    pub(crate) fn is_short(&self) -> bool {
+        self.shortage_bytes.load(Relaxed) > 0
     }
 
-    /// Records a new measurement of the node's free memory.
-    pub(crate) fn record_free(&self, free_bytes: i64) {
+    /// Records how much more free memory the node has than it wants. Negative if it has less.
+    pub(crate) fn record_spare(&self, spare_bytes: i64) {
         let limit_bytes = self.limit_bytes();
-        let room_bytes = self.resident_bytes.load(Relaxed).saturating_add_signed(free_bytes);
-        let kept_bytes =
-            room_bytes.saturating_sub(limit_bytes / FREE_SHARE).clamp(limit_bytes / KEPT_SHARE, limit_bytes);
+        let room_bytes = self.resident_bytes.load(Relaxed).saturating_add_signed(spare_bytes);
+        let kept_bytes = room_bytes.clamp(limit_bytes / KEPT_SHARE, limit_bytes);
         self.shortage_bytes.store(limit_bytes - kept_bytes, Relaxed);
     }
 
@@ -137,6 +135,9 @@ impl Residency {
         shares.retain(|share| share.strong_count() > 0);
         shares.push(Arc::downgrade(&share));
         drop(shares);
+        if node.limit_bytes() > 0 {
+            share.wake.notify_one();
+        }
         Self { node, share }
     }
 
@@ -213,9 +214,9 @@ mod tests {
         assert_eq!(give_way([800, 710, 100]), [true, false, false]);
         assert_eq!(give_way([800, 810, 100]), [true; 3]);
         give_way([800, 710, 100]);
-        node.record_free(300);
+        node.record_spare(-100);
         assert_eq!([give_way([800, 710, 100]), give_way([700, 710, 100])], [[true, false, false], [false; 3]]);
-        node.record_free(1000);
+        node.record_spare(1000);
         shards[0].record_exhausted(true);
         assert_eq!(give_way([800, 710, 100]), [false, true, false]);
     }

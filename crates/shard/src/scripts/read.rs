@@ -184,7 +184,7 @@ impl ReadHost<'_> {
         let seed = self.asked.seed ^ self.calls.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut context = Context::of_read(usize::from(self.rules.database), now_ms, wall_ms, seed);
         (context.no_touch, context.is_in_script) = (self.asked.no_touch, true);
-        context.working_bytes_max = self.asked.memory_bytes_max;
+        context.limit_memory(self.asked.memory_bytes_max);
         if !self.asked.is_brief {
             commands::run_read(spec, self.shown.keyspace, command, &context, reply);
         } else if !commands::try_brief_read(spec, self.shown.keyspace, command, &mut context, reply) {

@@ -1,6 +1,7 @@
 //! Exports the keys of migrating slots to the target shard, in chunks: first all keys, then the changes since the
 //! previous pass.
 
+use std::io;
 use std::sync::Arc;
 
 use keyspace::{Frozen, FrozenKey};
@@ -61,7 +62,7 @@ impl Export {
     ///
     /// # Errors
     /// If a key that is not in memory would need more than `free_bytes` to be sent.
-    pub fn next_chunk(&mut self, bytes_max: usize, free_bytes: u64) -> Result<Option<Chunk>, String> {
+    pub fn next_chunk(&mut self, bytes_max: usize, free_bytes: u64) -> io::Result<Option<Chunk>> {
         let (mut chunk, mut chunk_database) = (Chunk::default(), None);
         loop {
             let Some(&part) = self.parts.last() else {
@@ -81,9 +82,10 @@ impl Export {
                     }
                     if key.cold_queue_bytes() as u64 > free_bytes / COPIES_OF_KEY {
                         let (slot, megabytes) = (Slot::of_key(key.key).number(), key.cold_queue_bytes() >> 20);
-                        return Err(format!(
+                        let why = format!(
                             "a key of {megabytes} MB in slot {slot} does not fit into the memory of the source"
-                        ));
+                        );
+                        return Err(io::Error::new(io::ErrorKind::OutOfMemory, why));
                     }
                     put_key(&mut chunk, &key);
                     self.read += 1;

@@ -164,6 +164,7 @@ fn apply_effect(turn: &mut Turn<'_>, effect: &Effect<'_>, unread: &mut Reply) ->
 
 fn apply_command(turn: &mut Turn<'_>, command: &LoggedCommand<'_>, unread: &mut Reply) -> Applied {
     let spec = command.resolve()?;
+    turn.maybe_spill();
     let mut context = command.context(turn.data.clock_ms());
     context.no_touch = turn.no_touch;
     turn.shard.applied.progress.record_command(spec.name, turn.client);

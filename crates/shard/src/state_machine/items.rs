@@ -238,6 +238,7 @@ fn run_commands(
 ) -> Applied {
     for _ in 0..count {
         let (head, arguments) = reader.command()?;
+        turn.maybe_spill();
         let context = turn.context(position, head.database);
         if turn.conflicts.obstacle.is_none()
             && !matches!(turn.conflicts.script_undo, ScriptUndo::SharedAndHalted { .. })
@@ -355,10 +356,11 @@ pub(super) fn run_command(
 /// Runs a piggybacked read: a read that followed a write of its connection. It is in the batch, but not in the log
 /// entry.
 fn run_read(turn: &mut Turn<'_>, ranges: &mut ArgumentRanges, raw: &[u8], database: u8, seed: u64, reply: &mut Reply) {
+    turn.maybe_spill();
     let arguments = resp::parse_stored(raw, ranges).expect("a piggybacked read was decoded before");
     let mut context = Context::of_entry(usize::from(database), turn.data.clock_ms(), seed);
     context.no_touch = turn.no_touch;
-    context.working_bytes_max = turn.shard.limits.working_bytes_max();
+    context.limit_memory(turn.shard.limits.working_bytes_max());
     let spec = commands::resolve(arguments).expect("a piggybacked read was resolved before");
     if !turn.data.fence.admits(spec, arguments) {
         return turn.write_not_served(slot_of(spec, arguments), reply);

@@ -10,18 +10,24 @@ use parking_lot::RwLockWriteGuard;
 use tokio::time::{Instant, timeout};
 
 use crate::limits::node_memory::NodeMemory;
-use crate::limits::tiering::Residency;
+use crate::limits::tiering::{Residency, Tiering};
 use crate::shard::Shard;
 
 /// The most steps between two jobs.
 const STEPS_MAX: usize = 256;
 /// How often an idle shard with cold values looks for work.
 const POLL_EVERY: Duration = Duration::from_millis(250);
-/// How often a node that is short of memory is measured.
+/// The node keeps `limit / FREE_SHARE` of its memory free, and more while writes copy what frozen views hold.
+const FREE_SHARE: u64 = 8;
+const FREE_SHARE_WITH_VIEWS: u64 = 2;
+/// How often a node that may be short of memory is measured.
 const MEASURE_EVERY: Duration = Duration::from_millis(5);
 /// A shard that had nothing to spill tries again after this time, or when it has grown by `limit / GROWTH_SHARE`.
 const EXHAUSTED_FOR: Duration = Duration::from_secs(1);
 const GROWTH_SHARE: u64 = 64;
+/// A job spills before its end when it has added `limit / JOB_SHARE` to the resident data, and at least `JOB_BYTES_MIN`.
+const JOB_SHARE: u64 = 8;
+const JOB_BYTES_MIN: u64 = 16 << 20;
 
 #[derive(Default)]
 pub(crate) struct Spiller {
@@ -57,7 +63,7 @@ impl Spiller {
         }
         residency.record_leadership(shard.role.serving_state() == crate::ServingState::Leading);
         residency.record(lock.read().resident_bytes() as u64);
-        self.maybe_measure(residency, &shard.stats.node.memory);
+        self.maybe_measure(&residency.node, &shard.stats.node.memory);
         let has_more = self.give_way(residency, spill, |step| {
             let mut data = lock.write();
             let done = step(&mut data.keyspace, now_ms());
@@ -69,11 +75,32 @@ impl Spiller {
         self.has_more_work = residency.node.flush() && (spill.store.compact() || has_more);
     }
 
-    fn maybe_measure(&mut self, residency: &Residency, memory: &NodeMemory) {
-        if residency.node.is_short(memory.free_bytes()) && self.measured.is_none_or(|at| at.elapsed() >= MEASURE_EVERY)
-        {
+    /// Lowers the limit while the node is short of memory.
+    fn maybe_measure(&mut self, tiering: &Tiering, memory: &NodeMemory) {
+        let has_views = memory.has_views();
+        let wanted_bytes = tiering.limit_bytes() / if has_views { FREE_SHARE_WITH_VIEWS } else { FREE_SHARE };
+        // The copies that views cause do not show in the size of the data.
+        let may_be_short = has_views || tiering.is_short() || memory.free_bytes() < wanted_bytes;
+        if may_be_short && self.measured.is_none_or(|at| at.elapsed() >= MEASURE_EVERY) {
             self.measured = Some(Instant::now());
-            residency.node.record_free(memory.measure().map_or(i64::MAX, |sample| sample.free_bytes));
+            let free_bytes = memory.measure().map_or(i64::MAX, |sample| sample.free_bytes);
+            tiering.record_spare(free_bytes.saturating_sub_unsigned(wanted_bytes));
+        }
+        self.sweep.skips_shared = tiering.is_short();
+    }
+
+    /// Spills under the caller's lock, if the running job has made much data resident.
+    pub(super) fn run_within_job(&mut self, residency: &Residency, keyspace: &mut Keyspace) {
+        let limit_bytes = residency.node.limit_bytes();
+        let grown_bytes = (keyspace.resident_bytes() as u64).saturating_sub(residency.bytes());
+        let has_grown = limit_bytes > 0 && grown_bytes > (limit_bytes / JOB_SHARE).max(JOB_BYTES_MIN);
+        let Some(spill) = residency.node.spill().filter(|_| has_grown) else { return };
+        keyspace.keep_loaded();
+        residency.record(keyspace.resident_bytes() as u64);
+        for _ in 0..STEPS_MAX {
+            if !self.give_way(residency, spill, |step| step(keyspace, keyspace.clock_ms())) {
+                break;
+            }
         }
     }
 

@@ -19,6 +19,7 @@ use super::item_hooks::{ItemCursor, ItemHooks};
 use super::prefetch::Prefetcher;
 use super::reclaim::Reclaim;
 use super::reporting::{ReportMark, Reporting};
+use super::spiller::Spiller;
 use crate::entry::{ALL_DATABASES, EXPIRED_KEYS_PER_ENTRY, EntryKind, Header};
 use crate::exactly_once::marker::Marker;
 use crate::pubsub::message::PubSubMessage;
@@ -74,6 +75,7 @@ pub(super) struct Turn<'a> {
     pub(super) reporting: Reporting,
     pub(super) propagation: Propagation,
     pub(super) ahead: Prefetcher,
+    spiller: Spiller,
 }
 
 impl<'a> Turn<'a> {
@@ -115,6 +117,7 @@ impl<'a> Turn<'a> {
             reporting: Reporting::default(),
             propagation: Propagation::default(),
             ahead: Prefetcher::default(),
+            spiller: Spiller::default(),
         };
         turn.renew_interest();
         turn.data.set_index_room(shard.limits.headroom.index_room_bytes());
@@ -156,6 +159,14 @@ impl<'a> Turn<'a> {
         let count_max = if self.data.import.is_some() { 0 } else { count_max };
         self.data.remove_expired(header.now_ms, count_max);
         self.handle_effects();
+    }
+
+    /// Spills between two commands, because one transaction may load more cold values than the memory holds.
+    #[inline]
+    pub(super) fn maybe_spill(&mut self) {
+        if self.data.is_tiered() && !self.data.has_undo_log() {
+            self.spiller.run_within_job(&self.shard.limits.residency, &mut self.data.keyspace);
+        }
     }
 
     /// The context of the next command of an entry.

@@ -298,14 +298,15 @@ fn elements<'a>(
     (key, value_type): (&[u8], ValueType),
     range: impl Fn(usize) -> Range<usize>,
 ) -> Result<Vec<Text<'a>>, CommandError> {
-    let missing = "the key has a value of its type";
+    // The key exists, so the context has kept its cold value from loading.
+    let not_loaded = DataError::TooSlow;
     let range = |count| {
         let range = range(count);
         context.allocate(range.len() * SORTED_BYTES).map(|()| range)
     };
     Ok(match value_type {
         ValueType::List => {
-            let list = keyspace.read::<ListValue>(context, key)?.expect(missing);
+            let list = keyspace.read::<ListValue>(context, key)?.ok_or(not_loaded)?;
             // The elements of a cold chunk are copies.
             let counted = |element: Text<'a>| {
                 context.allocate(if let Cow::Owned(copy) = &element { copy.len() } else { 0 }).map(|()| element)
@@ -313,11 +314,11 @@ fn elements<'a>(
             list.range(range(list.len())?).map(counted).collect::<Result<_, _>>()?
         }
         ValueType::SortedSet => {
-            let set = keyspace.read::<SortedSetValue>(context, key)?.expect(missing);
+            let set = keyspace.read::<SortedSetValue>(context, key)?.ok_or(not_loaded)?;
             set.range(range(set.len())?).map(|(member, _)| Cow::Borrowed(member)).collect()
         }
         ValueType::Set => {
-            let set = keyspace.read::<SetValue>(context, key)?.expect(missing);
+            let set = keyspace.read::<SetValue>(context, key)?.ok_or(not_loaded)?;
             let range = range(set.len())?;
             let members = set.iter().skip(range.start).take(range.len());
             let text = |member| match member {

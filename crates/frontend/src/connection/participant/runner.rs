@@ -38,19 +38,13 @@ pub(super) struct Runner {
 
 impl Runner {
     /// The workspace must have the keys of the operations.
-    pub(super) fn new(
-        node: &Service,
-        shard: &Arc<Shard>,
-        mut workspace: Workspace,
-        operations: Vec<Operation>,
-    ) -> Self {
+    pub(super) fn new(node: &Service, shard: &Arc<Shard>, workspace: Workspace, operations: Vec<Operation>) -> Self {
         let mut replies = node.stats.memory.new_reply(Protocol::Resp2);
         // The claim refuses replies above half of this limit, so stop building them there. With ample memory, keep the
         // whole limit: a huge read then gets the error for replies above 1 GB.
         let bytes_max = shard.limits.reply_bytes_max();
         let is_ample = bytes_max > shard::COMMAND_BYTES_MAX;
         replies.set_limit(if is_ample { bytes_max } else { (bytes_max / 2).max(REPLY_BYTES_MIN) });
-        workspace.working_bytes_max = shard.limits.working_bytes_max();
         Self {
             workspace,
             replies,

@@ -67,7 +67,7 @@ impl Session {
         }
         let mark = exchange.reply.mark();
         if spec.is_query() {
-            context.working_bytes_max = self.replica.shard.limits.working_bytes_max();
+            context.limit_memory(self.replica.shard.limits.working_bytes_max());
             if let Some(next) = self.try_query(spec, arguments, keyspace, &context, &mut exchange.reply) {
                 return next;
             }

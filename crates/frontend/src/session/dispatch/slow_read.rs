@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use commands::Spec;
-use keyspace::{Context, Keyspace, Loading};
+use keyspace::{Context, Keyspace};
 use resp::{ArgumentRanges, Arguments, ErrorLine, Protocol, Reply, parse_stored};
 use shard::ViewGuard;
 
@@ -122,8 +122,7 @@ impl Session {
         let (turn_count, divisor) = if is_alone { (THREADS_MAX, 1) } else { (1, THREADS_MAX as usize) };
         let turns = Arc::clone(&self.node.queries.turns).acquire_many_owned(turn_count).await;
         let shard = &self.replica.shard;
-        read.context.loading = Loading::WithinMemory;
-        read.context.working_bytes_max = shard.limits.working_bytes_max() / divisor;
+        read.context.limit_memory(shard.limits.working_bytes_max() / divisor);
         let mut reply = self.node.stats.memory.new_reply(protocol);
         let share_bytes = (shard.limits.reply_bytes_max() / divisor).min(SHARE_BYTES_MAX);
         let is_limited_by_share = !is_alone && share_bytes < read.reply_bytes_max;

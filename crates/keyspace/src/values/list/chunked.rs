@@ -9,9 +9,9 @@ use std::ops::Range;
 use super::chunk::Chunk;
 use super::limits::Limits;
 use super::piece::Piece;
-use crate::cold::queue::{ColdChunks, Queue, QueueChunk};
-use crate::cold::{SpillStore, SpilledBytes};
+use crate::spill_store::{SpillStore, SpilledBytes};
 use crate::structures::big::{ChunkPosition, Spine, SpineChunk};
+use crate::structures::queue::{ColdChunks, Queue, QueueChunk};
 
 /// A list in the chunked (`quicklist`) encoding.
 #[derive(Clone)]

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::chunk::{Chunk, Elements};
-use crate::cold::SpilledBytes;
+use crate::spill_store::SpilledBytes;
 use crate::structures::big::SpineChunk;
 
 #[derive(Clone)]

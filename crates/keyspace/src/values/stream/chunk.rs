@@ -12,8 +12,11 @@
 //! number of the entry's elements before it, so that a chunk can be read backwards. A deleted stream entry stays until
 //! its chunk is removed, and still counts towards the chunk's limits, as in Redis.
 
+use std::ops::Deref;
+
+use triomphe::Arc;
+
 use super::id::StreamId;
-use super::piece::ReadChunk;
 use crate::listpack::{self, Element, HEAD_BYTES, Text};
 
 const DELETED: i64 = 1;
@@ -25,6 +28,25 @@ const FIXED_ELEMENTS: i64 = 3;
 #[derive(Clone)]
 pub(super) struct Chunk {
     bytes: Vec<u8>,
+}
+
+/// A chunk that is being read. The entries of a cold one keep it in memory for as long as they live.
+#[derive(Clone)]
+pub(super) enum ReadChunk<'a> {
+    Resident(&'a Chunk),
+    Loaded(Arc<Chunk>),
+}
+
+impl Deref for ReadChunk<'_> {
+    type Target = Chunk;
+
+    #[inline]
+    fn deref(&self) -> &Chunk {
+        match self {
+            Self::Resident(chunk) => chunk,
+            Self::Loaded(chunk) => chunk,
+        }
+    }
 }
 
 /// The chunk's header elements, which precede the entries (Redis's master entry).

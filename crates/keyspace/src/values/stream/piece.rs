@@ -1,12 +1,10 @@
 //! A chunk of a stream, which may be cold.
 
-use std::ops::Deref;
-
 use triomphe::Arc;
 
-use super::chunk::{Chunk, Entries};
+use super::chunk::{Chunk, Entries, ReadChunk};
 use super::id::StreamId;
-use crate::cold::SpilledBytes;
+use crate::spill_store::SpilledBytes;
 
 #[derive(Clone)]
 pub(super) enum Piece {
@@ -15,25 +13,6 @@ pub(super) enum Piece {
 }
 
 const _: () = assert!(size_of::<Piece>() == size_of::<Chunk>());
-
-/// A chunk that is being read. The entries of a cold one keep it in memory for as long as they live.
-#[derive(Clone)]
-pub(super) enum ReadChunk<'a> {
-    Resident(&'a Chunk),
-    Loaded(Arc<Chunk>),
-}
-
-impl Deref for ReadChunk<'_> {
-    type Target = Chunk;
-
-    #[inline]
-    fn deref(&self) -> &Chunk {
-        match self {
-            Self::Resident(chunk) => chunk,
-            Self::Loaded(chunk) => chunk,
-        }
-    }
-}
 
 impl Piece {
     pub(super) const fn is_cold(&self) -> bool {

@@ -57,11 +57,11 @@ impl Loaded {
         self.bytes.load(Relaxed)
     }
 
-    pub(super) fn contains(&self, cold: &Arc<ColdValue>) -> bool {
+    pub(crate) fn contains(&self, cold: &Arc<ColdValue>) -> bool {
         self.get(cold).is_some()
     }
 
-    pub(super) fn get(&self, cold: &Arc<ColdValue>) -> Option<&Value> {
+    pub(crate) fn get(&self, cold: &Arc<ColdValue>) -> Option<&Value> {
         self.find(cold, OnceLock::get)?.value.get()
     }
 

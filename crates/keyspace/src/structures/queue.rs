@@ -9,10 +9,7 @@
 
 use std::ops::Range;
 
-use triomphe::Arc;
-
-use super::SpillStore;
-use crate::values::collection::Collection;
+use crate::spill_store::SpillStore;
 
 /// About what a cold chunk still takes in memory: its links, its handle, and the store's record of it.
 const COLD_CHUNK_BYTES: usize = 160;
@@ -82,11 +79,12 @@ pub(crate) struct Middle {
 }
 
 impl Middle {
-    pub(super) const END_BYTES: usize = 128 << 10;
-    const WHILE_LOADING: Self = Self { end_bytes: Self::END_BYTES, bytes_max: usize::MAX, is_thorough: false };
+    pub(crate) const END_BYTES: usize = 128 << 10;
+    pub(crate) const WHILE_LOADING: Self =
+        Self { end_bytes: Self::END_BYTES, bytes_max: usize::MAX, is_thorough: false };
 
     /// Returns how much it has spilled.
-    fn spill(self, queue: &mut dyn Queue, store: &dyn SpillStore) -> usize {
+    pub(crate) fn spill(self, queue: &mut dyn Queue, store: &dyn SpillStore) -> usize {
         let start = self.run_within_end(queue, 0..queue.position_count(), false);
         let end = queue.position_count() - self.run_within_end(queue, start..queue.position_count(), true);
         let mut bytes = 0;
@@ -152,51 +150,4 @@ fn run_length(count: usize, is_cold: impl Fn(usize) -> bool) -> usize {
         if is_cold(middle) { high = middle } else { low = middle + 1 }
     }
     low
-}
-
-impl Collection {
-    pub(crate) fn cold_chunks(&self) -> &ColdChunks {
-        match self {
-            Self::List(list) => list.cold_chunks(),
-            Self::Stream(stream) => stream.cold_chunks(),
-            _ => ColdChunks::NONE,
-        }
-    }
-
-    /// For a list or stream: its size without the cold chunks. 0 for any other value.
-    #[inline]
-    pub(crate) fn resident_queue_bytes(&self) -> usize {
-        match self {
-            Self::List(_) | Self::Stream(_) => self.allocated_bytes() - self.cold_chunks().bytes(),
-            _ => 0,
-        }
-    }
-
-    pub(super) fn spill_middle(&mut self, middle: Middle, store: &dyn SpillStore) -> usize {
-        match self {
-            Self::List(list) => Arc::make_mut(list).as_queue().map_or(0, |queue| middle.spill(queue, store)),
-            Self::Stream(stream) => middle.spill(Arc::<crate::StreamValue>::make_mut(stream), store),
-            _ => 0,
-        }
-    }
-}
-
-impl crate::ListValue {
-    /// Spills the middle of a list that is not in a keyspace yet, if there is a store. Returns how much is resident.
-    pub fn spill_middle(&mut self, store: Option<&dyn SpillStore>) -> usize {
-        if let Some((queue, store)) = self.as_queue().zip(store) {
-            Middle::WHILE_LOADING.spill(queue, store);
-        }
-        crate::CollectionValue::allocated_bytes(self) - self.cold_chunks().freed_bytes()
-    }
-}
-
-impl crate::StreamValue {
-    /// As [`crate::ListValue::spill_middle`].
-    pub fn spill_middle(&mut self, store: Option<&dyn SpillStore>) -> usize {
-        if let Some(store) = store {
-            Middle::WHILE_LOADING.spill(self, store);
-        }
-        crate::CollectionValue::allocated_bytes(self) - self.cold_chunks().freed_bytes()
-    }
 }
