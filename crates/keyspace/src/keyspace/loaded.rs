@@ -118,7 +118,7 @@ impl Keyspace {
         Some(ColdKey { name: key.into(), cold: cold.clone(), value: OnceLock::new() })
     }
 
-    /// Takes the values that reads of this copy have loaded, for [`Self::add_loaded`] of its original.
+    /// Takes the values that reads have loaded. Those of a copy are for [`Self::add_loaded`] of its original.
     pub fn take_loaded(&mut self) -> Vec<ColdKey> {
         std::mem::take(&mut self.loaded).into_keys()
     }

@@ -26,6 +26,8 @@ const POLL_EVERY: Duration = Duration::from_millis(10);
 #[derive(Default)]
 pub(super) struct FrozenViews {
     count: AtomicUsize,
+    /// How many of them end within a read from the disk.
+    brief_count: AtomicUsize,
     is_short: AtomicBool,
     measure_at_ns: AtomicU64,
     /// Below how many spare bytes the memory is short. The first measurement with a view sets it.
@@ -34,11 +36,15 @@ pub(super) struct FrozenViews {
 }
 
 /// Counts one frozen view. Drop it AFTER the view, and never wait for apply while it exists.
-pub struct ViewGuard(Arc<FrozenViews>);
+pub struct ViewGuard {
+    views: Arc<FrozenViews>,
+    is_brief: bool,
+}
 
 impl Drop for ViewGuard {
     fn drop(&mut self) {
-        let views = &self.0;
+        let views = &self.views;
+        views.brief_count.fetch_sub(self.is_brief.into(), Relaxed);
         let mut floor_bytes = views.floor_bytes.lock();
         if views.count.fetch_sub(1, Relaxed) == 1 {
             *floor_bytes = None;
@@ -60,11 +66,18 @@ pub(super) struct Spare {
 impl FrozenViews {
     pub(super) fn open(self: &Arc<Self>) -> ViewGuard {
         self.count.fetch_add(1, Relaxed);
-        ViewGuard(Arc::clone(self))
+        ViewGuard { views: Arc::clone(self), is_brief: false }
     }
 
-    pub(super) fn is_any(&self) -> bool {
-        self.count.load(Relaxed) > 0
+    pub(super) fn open_brief(self: &Arc<Self>) -> ViewGuard {
+        self.brief_count.fetch_add(1, Relaxed);
+        self.count.fetch_add(1, Relaxed);
+        ViewGuard { views: Arc::clone(self), is_brief: true }
+    }
+
+    /// A brief view that is just opened or closed may count as well.
+    pub(super) fn is_any_lasting(&self) -> bool {
+        self.count.load(Relaxed) > self.brief_count.load(Relaxed)
     }
 
     #[inline]

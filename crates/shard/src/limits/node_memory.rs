@@ -153,8 +153,13 @@ impl NodeMemory {
         self.views.open()
     }
 
-    pub(crate) fn has_views(&self) -> bool {
-        self.views.is_any()
+    /// Like [`Self::open_view`], for a read that only waits for cold values.
+    pub fn open_brief_view(&self) -> ViewGuard {
+        self.views.open_brief()
+    }
+
+    pub(crate) fn has_lasting_views(&self) -> bool {
+        self.views.is_any_lasting()
     }
 
     /// Whether the work on frozen views should stop, because the node has no memory for the copies that they cause.

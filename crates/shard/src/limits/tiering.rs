@@ -104,6 +104,11 @@ impl Tiering {
         self.shortage_bytes.store(limit_bytes - kept_bytes, Relaxed);
     }
 
+    /// Whether the data is well beyond the limit.
+    pub(crate) fn is_overrun(&self) -> bool {
+        self.excess_bytes() > self.limit_bytes() / OVERRUN_SHARE
+    }
+
     fn excess_bytes(&self) -> u64 {
         match self.limit_bytes() {
             0 => 0,
@@ -175,13 +180,14 @@ impl Residency {
 
     /// Whether this shard has to spill now. If it is another one's turn, that is woken.
     pub(crate) fn must_give_way(&self) -> bool {
-        let excess_bytes = self.node.excess_bytes();
-        let Some(next) = (excess_bytes > 0).then(|| self.node.next_to_give_way()).flatten() else { return false };
+        let Some(next) = (self.node.excess_bytes() > 0).then(|| self.node.next_to_give_way()).flatten() else {
+            return false;
+        };
         if Arc::ptr_eq(&next, &self.share) {
             return true;
         }
         next.wake.notify_one();
-        excess_bytes > self.node.limit_bytes() / OVERRUN_SHARE && !self.share.is_exhausted.load(Relaxed)
+        self.node.is_overrun() && !self.share.is_exhausted.load(Relaxed)
     }
 }
 

@@ -59,7 +59,9 @@ impl Spiller {
         if has_loaded(&lock.read()) {
             let mut data = lock.write();
             data.begin_tiering();
-            data.keep_loaded();
+            residency.record((data.resident_bytes() - data.loaded_bytes()) as u64);
+            // Reads may load faster than this thread spills.
+            if residency.node.is_overrun() { drop(data.take_loaded()) } else { data.keep_loaded() }
         }
         residency.record_leadership(shard.role.serving_state() == crate::ServingState::Leading);
         residency.record(lock.read().resident_bytes() as u64);
@@ -77,7 +79,7 @@ impl Spiller {
 
     /// Lowers the limit while the node is short of memory.
     fn maybe_measure(&mut self, tiering: &Tiering, memory: &NodeMemory) {
-        let has_views = memory.has_views();
+        let has_views = memory.has_lasting_views();
         let wanted_bytes = tiering.limit_bytes() / if has_views { FREE_SHARE_WITH_VIEWS } else { FREE_SHARE };
         // The copies that views cause do not show in the size of the data.
         let may_be_short = has_views || tiering.is_short() || memory.free_bytes() < wanted_bytes;
@@ -86,7 +88,7 @@ impl Spiller {
             let free_bytes = memory.measure().map_or(i64::MAX, |sample| sample.free_bytes);
             tiering.record_spare(free_bytes.saturating_sub_unsigned(wanted_bytes));
         }
-        self.sweep.skips_shared = tiering.is_short();
+        self.sweep.skips_shared = has_views && tiering.is_short();
     }
 
     /// Spills under the caller's lock, if the running job has made much data resident.

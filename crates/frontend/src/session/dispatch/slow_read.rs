@@ -62,11 +62,12 @@ impl Session {
     ) -> Next {
         // Track the keys BEFORE the lock is released, so that no later change is missed.
         self.tracking.record_read(&self.node, &self.client, spec, arguments, &context);
+        let memory = &self.node.stats.memory;
         Next::Deferred(Deferred::Read(Box::new(SlowRead {
             spec,
             raw: arguments.raw().to_vec(),
             keyspace: keyspace.copy_to_read(),
-            _view: self.node.stats.memory.open_view(),
+            _view: if context.has_met_cold_value.get() { memory.open_brief_view() } else { memory.open_view() },
             context,
             right,
             is_scan,
