@@ -341,6 +341,7 @@ fn a_recovered_server_looks_for_a_former_member_until_an_operator_removes_that()
     let admin = Admin::of([&survivor]);
     wait_for("the recovery", || (admin.run("recover --force").0 == 0).then_some(()));
     let new = [(); 2].map(|()| start(&lines(&survivor), &[]));
+    await_reply(survivor.port, "INFO raft", "raft_voters:3");
     admin.await_well();
     admin.does(&format!("failover --to 127.0.0.1:{}", new[0].port));
 

@@ -129,10 +129,17 @@ fn a_copy_that_nothing_confirms_takes_over_only_if_an_operator_names_it() {
     assert_eq!(trio.nodes[leader].client().run("GET order").text(), "paid");
 
     trio.nodes[leader].kill();
-    survivors.await_status(6, "so start that master");
-    let name = address(trio.nodes[others[1]].port);
-    wait_for("a failover", || (survivors.run(&format!("failover --to {name}")).0 == 0).then_some(()));
-    assert_eq!(trio.write_somewhere(&others, &[b"SET", b"late", b"3"]).0, others[1]);
+    let elected = wait_for("an interim leader", || {
+        let status = survivors.run("status").1;
+        let has_won = |at: &usize| status.contains(&format!("{} has won the election", address(trio.nodes[*at].port)));
+        others.iter().copied().find(has_won)
+    });
+    // First the interim leader itself, and then the other copy.
+    for at in [elected, others[0] + others[1] - elected] {
+        let name = address(trio.nodes[at].port);
+        wait_for("a failover", || (survivors.run(&format!("failover --to {name}")).0 == 0).then_some(()));
+        assert_eq!(trio.write_somewhere(&others, &[b"SET", b"late", b"3"]).0, at);
+    }
 }
 
 #[test]
@@ -150,15 +157,16 @@ fn an_operator_can_name_a_hidden_copy_that_nothing_confirms() {
     let failover = format!("failover --to {}", address(nodes.list[right].port));
     admin.does(&failover);
     // On a busy machine an election may depose the new master before its first check.
-    let read = || {
-        let reply = nodes.ask(right, "GET order").filter(|reply| !reply.is_error(""));
-        reply.or_else(|| {
+    let odd_differs = format!("{} has a copy of", address(nodes.list[odd].port));
+    wait_for("a check by the new master", || {
+        let has_checked = admin.run("status").1.contains(&odd_differs);
+        if !has_checked {
             admin.run(&failover);
-            None
-        })
-    };
+        }
+        has_checked.then_some(())
+    });
+    let read = || nodes.ask(right, "GET order").filter(|reply| !reply.is_error(""));
     assert_eq!(wait_for("the new master", read).text(), "paid");
-    admin.await_status(5, &format!("{} has a copy of", address(nodes.list[odd].port)));
 }
 
 #[test]

@@ -36,7 +36,16 @@ pub(crate) async fn failover(node: &Service, request: NodeRequest) -> CallResult
         request_unless_dry_run(node, named, Question::LeadShard(shard.id.clone()), request.dry_run).await?;
         return Ok(step(format!("make {} the master of shard {}", named.address, short_id(&shard.id))));
     }
+    let copy_on = |node: &Node| {
+        let shard = cluster.shards.iter().find(|shard| shard.id == node.shard)?;
+        shard.replicas.iter().find(|copy| copy.node == node.id)
+    };
+    // Outside of a cluster, an interim leader has the role of a master, although it waits for its promotion.
+    let may_be_interim = request.role == "master"
+        && cluster.mode != "cluster"
+        && copy_on(named).is_some_and(|copy| copy.is_unpromotable);
     match &*request.role {
+        "master" if may_be_interim => drop(responsive_node(&cluster, &named.id)?),
         "master" | "replica" if named.role == request.role && (named.answers || named.role == "replica") => {
             return changes::refuse_stale(&cluster).map(|()| Outcome::default());
         }
@@ -44,13 +53,10 @@ pub(crate) async fn failover(node: &Service, request: NodeRequest) -> CallResult
         "replica" | "" => (),
         _ => return Err("ERR The role is master or replica".into()),
     }
-    let copy_on = |node: &Node| {
-        let shard = cluster.shards.iter().find(|shard| shard.id == node.shard)?;
-        shard.replicas.iter().find(|copy| copy.node == node.id)
-    };
     let is_fenced = |node: &Node| copy_on(node).is_some_and(|copy| copy.differs && copy.is_impaired);
     let next = match &*named.role {
         "replica" => responsive_node(&cluster, &named.id)?,
+        "master" if may_be_interim => named,
         _ => {
             let is_fit = |other: &&Node| {
                 other.shard == named.shard && other.role == "replica" && other.answers && !other.is_draining
