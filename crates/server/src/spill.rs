@@ -105,7 +105,7 @@ fn replace_process(file: &SpillFile, why: &io::Error) -> Infallible {
             restart::start(&config.run_time_changes())
         },
     );
-    // The queue of the log would not be written any more.
+    // Print directly, because the process ends before a queued log line is written.
     eprintln!("{error}");
     std::process::exit(1)
 }

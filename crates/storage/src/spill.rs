@@ -37,7 +37,7 @@ pub struct SpillFile {
     path: PathBuf,
     file: OnceLock<File>,
     table: Mutex<Table>,
-    /// Held while blocks are written or moved. It has the length of the file.
+    /// The length of the file. Its lock is held while blocks are written or moved.
     length_bytes: Mutex<u64>,
     /// The block around which the file was last read ahead.
     ahead_block: AtomicU64,

@@ -75,7 +75,7 @@ impl FrozenViews {
         ViewGuard { views: Arc::clone(self), is_brief: true }
     }
 
-    /// A brief view that is just opened or closed may count as well.
+    /// Whether a view exists that is not brief. The answer may be wrong while another thread opens or closes a view.
     pub(super) fn is_any_lasting(&self) -> bool {
         self.count.load(Relaxed) > self.brief_count.load(Relaxed)
     }

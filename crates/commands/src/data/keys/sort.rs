@@ -298,7 +298,7 @@ fn elements<'a>(
     (key, value_type): (&[u8], ValueType),
     range: impl Fn(usize) -> Range<usize>,
 ) -> Result<Vec<Text<'a>>, CommandError> {
-    // The key exists, so the context has kept its cold value from loading.
+    // The key exists. So a read finds nothing only if the value is cold and may not be loaded.
     let not_loaded = DataError::TooSlow;
     let range = |count| {
         let range = range(count);
