@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use parking_lot::Mutex;
 use raft::ReplicaId;
 
+use crate::limits::flow_control::PaceMeter;
+
 /// The parts of a replica's health that its sealer, its indexer and its peers report.
 #[derive(Default)]
 pub(crate) struct Health {
@@ -20,6 +22,8 @@ pub(crate) struct Health {
     pub(crate) has_failed_accept: AtomicBool,
     /// The node has failed to accept connections for seconds.
     pub(crate) refuses_connections: AtomicBool,
+    /// On a follower: the pace of its apply.
+    pub(crate) pace: Mutex<PaceMeter>,
     /// On the leader: the last reports of the voters that have answered.
     pub(crate) reports: Mutex<BTreeMap<ReplicaId, VoterReport>>,
 }

@@ -89,6 +89,7 @@ pub use import::{Import, Stage, one_line};
 pub use importer::{ImportStopped, Importer};
 pub use inbox::{Delivery, Inbox, Returned};
 pub use keyspace::{SpillStats, SpillStore, SpilledBytes};
+pub use limits::flow_control::WriteQuota;
 pub use limits::frozen_views::ViewGuard;
 pub use limits::headroom::Headroom;
 pub use limits::memory::{Admission, MemoryGauge};

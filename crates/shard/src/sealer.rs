@@ -71,6 +71,7 @@ async fn seal<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, group: raft::
             replica.shard.batches.maybe_withdraw_steps(now_ns);
             lease::check(&replica, now_ns);
             replica.shard.batches.retry();
+            replica.shard.batches.expire_quotas(now_ns);
             replica.shard.retry_lock_waiters();
             stall_log.record(group.id(), replica.shard.stall(now_ns));
             if last_health_check.elapsed() >= HEALTH_CHECK_INTERVAL {

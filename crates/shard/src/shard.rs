@@ -20,7 +20,7 @@
 //! batches are answered, or when it is large (see open.rs) and fewer than [`IN_FLIGHT_MAX`] entries are in flight. In
 //! flight means proposed and not yet committed. A batch that needs evaluation ([`crate::evaluation`]) waits until all
 //! earlier entries are applied, and nothing is sealed while it is evaluated. A batch that serves blocked proxy clients
-//! is held until they have answered a [`roll_call`].
+//! is held until they have answered a [`roll_call`]. The open batch also waits for [`crate::limits::flow_control`].
 //!
 //! **Order.** Every entry carries a sequence number that begins at 0 with each leadership. Apply ignores an entry whose
 //! number does not follow that of the last accepted one. So if Raft rejects one entry, the later ones have no effect

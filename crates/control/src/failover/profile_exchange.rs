@@ -24,7 +24,7 @@ use crate::replicas::health;
 
 /// The pause between two rounds of requests.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// The pause between two rounds while it is unknown whether the leader serves clients, or while memory runs out.
+/// The pause between two rounds while it is unknown whether the leader serves clients, or if `health::poll` is urgent.
 const ASK_LEADER_EVERY: Duration = Duration::from_millis(100);
 /// How long a node may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
@@ -38,7 +38,7 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
         let before = home.status();
         let asked = shard_peers(&node);
         let profiles = ask_each(&transport, &asked, &Request::Profile, ANSWER_WITHIN);
-        let (answers, is_memory_tight, ()) = tokio::join!(
+        let (answers, is_health_urgent, ()) = tokio::join!(
             profiles,
             health::poll(&node, &transport, ANSWER_WITHIN),
             tls_ports::poll(&node, &transport, &asked, ANSWER_WITHIN)
@@ -51,7 +51,7 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
         unreachable.maybe_hand_over(&node, profile_count).await;
         leader_zone.maybe_hand_over(&node, &transport, ANSWER_WITHIN).await;
         let is_unclear = |leader: &Member| node.cluster().is_none() && !node.may_serve_in(leader, before.term);
-        let is_urgent = is_memory_tight || before.leader.as_ref().is_some_and(is_unclear);
+        let is_urgent = is_health_urgent || before.leader.as_ref().is_some_and(is_unclear);
         let pause = if is_urgent { ASK_LEADER_EVERY } else { ASK_EVERY };
         let has_changed = |now: &Status| {
             now.membership_index != before.membership_index || now.leader != before.leader || now.term != before.term

@@ -206,7 +206,13 @@ pub(crate) enum Answer {
     /// For [`Request::SecondMaster`]: the node leads another group at this client address.
     SecondMaster { address: String, serves: bool },
     /// For [`Request::Health`].
-    Health { capacity_bytes: u64, data_bytes: u64, load_bytes_max: Option<u64>, report: shard::VoterReport },
+    Health {
+        capacity_bytes: u64,
+        data_bytes: u64,
+        load_bytes_max: Option<u64>,
+        quota: Option<shard::WriteQuota>,
+        report: shard::VoterReport,
+    },
     /// For [`Request::MissedChanges`]. The users, if they are newer, have their version and their stored form.
     MissedChanges { users: Option<(u64, Vec<u8>)>, settings: Vec<config::SharedValue> },
 }

@@ -1,12 +1,12 @@
-//! A leader asks the other voters whether they could lead, and how large its shard may become on their nodes; see
-//! `shard::Headroom`.
+//! A leader asks the other voters whether they could lead, how large its shard may become on their nodes, and how fast
+//! it may write; see `shard::Headroom` and `shard::WriteQuota`.
 //!
 //! The requests go out with each round of failover/profile_exchange.rs. A voter sets no limit if it is unreachable, or
 //! if it runs an earlier version, which refuses the request.
 
 use std::time::Duration;
 
-use raft::{GroupId, Member};
+use raft::{Clock, GroupId, Member};
 use shard::{Replica, VoterReport};
 
 use crate::control_plane::ControlPlane;
@@ -28,6 +28,7 @@ pub(crate) fn answer(node: &ControlPlane, group: GroupId) -> Answer {
             capacity_bytes: replica.shard.limits.headroom.local_capacity_bytes(),
             data_bytes: replica.shard.applied.data_bytes(),
             load_bytes_max: replica.shard.limits.load_bytes_max_as_follower(),
+            quota: replica.write_quota(node.clock.monotonic_ns()),
             report: VoterReport {
                 is_fit: replica.is_fit_to_lead(),
                 unreached_count: node.unreached_follower_count(&replica).try_into().unwrap_or(u8::MAX),
@@ -48,10 +49,11 @@ pub(crate) fn free_memory(node: &ControlPlane) -> Answer {
 }
 
 /// Updates the headroom of all shards. Returns whether the next round is urgent: a shard with little headroom is
-/// taking writes.
+/// taking writes, or a follower has cold values.
 pub(crate) async fn poll(node: &ControlPlane, transport: &PeerTransport, timeout: Duration) -> bool {
     let replicas = node.replicas();
-    let mut polls = ConcurrentRequests::new(replicas.iter().map(|replica| poll_voters(replica, transport, timeout)));
+    let mut polls =
+        ConcurrentRequests::new(replicas.iter().map(|replica| poll_voters(node, replica, transport, timeout)));
     let mut is_urgent = false;
     while let Some(is_tight) = polls.next().await {
         is_urgent |= is_tight;
@@ -59,7 +61,7 @@ pub(crate) async fn poll(node: &ControlPlane, transport: &PeerTransport, timeout
     is_urgent
 }
 
-async fn poll_voters(replica: &Replica, transport: &PeerTransport, timeout: Duration) -> bool {
+async fn poll_voters(node: &ControlPlane, replica: &Replica, transport: &PeerTransport, timeout: Duration) -> bool {
     let headroom = &replica.shard.limits.headroom;
     let status = replica.status();
     let is_needed = || headroom.local_free_bytes() != u64::MAX || !replica.can_serve();
@@ -79,6 +81,7 @@ async fn poll_voters(replica: &Replica, transport: &PeerTransport, timeout: Dura
         Some(Answer::Health { report, .. }) => Some((voter.replica, *report)),
         _ => None,
     }));
+    let has_quotas = record_quotas(replica, voters.iter().copied().zip(&answers), node.clock.monotonic_ns());
     let limits = voters.iter().zip(answers).filter_map(|(voter, answer)| match answer {
         Some(Answer::Health { capacity_bytes, load_bytes_max, .. }) => {
             Some((capacity_bytes, load_bytes_max.unwrap_or(u64::MAX)))
@@ -92,5 +95,26 @@ async fn poll_voters(replica: &Replica, transport: &PeerTransport, timeout: Dura
     let (capacities, loads): (Vec<u64>, Vec<u64>) = limits.unzip();
     headroom.record_followers(capacities.into_iter().min().unwrap_or(u64::MAX));
     headroom.record_follower_loads(loads.into_iter().min().unwrap_or(u64::MAX));
-    headroom.free_bytes() < TIGHT_BYTES && !replica.shard.is_idle()
+    has_quotas || headroom.free_bytes() < TIGHT_BYTES && !replica.shard.is_idle()
+}
+
+/// Returns whether any voter has answered with a quota.
+fn record_quotas<'a>(
+    replica: &Replica,
+    answers: impl Iterator<Item = (&'a Member, &'a Option<Answer>)>,
+    now_ns: u64,
+) -> bool {
+    let mut has_quotas = false;
+    for (voter, answer) in answers {
+        let Some(Answer::Health { quota: Some(quota), .. }) = answer else { continue };
+        has_quotas = true;
+        if replica.shard.batches.record_quota(voter.replica, *quota, now_ns) {
+            tracing::warn!(
+                replica = voter.client_address,
+                "flow control slows writes down, because a replica with cold values falls behind: raise its \
+                 maxmemory-resident if that lasts"
+            );
+        }
+    }
+    has_quotas
 }

@@ -1,7 +1,8 @@
 //! `maxmemory-resident`: the limit of the data that all shards of a node keep in memory, and which shard gives way.
 //!
-//! Followers give way before leaders, because they serve few reads. Among equals, the shard with the most resident data
-//! does. A shard spills on its own apply thread (`state_machine/spiller.rs`), so the others only wake it.
+//! Followers give way before leaders, because they serve few reads. A follower that slows its leader down counts as a
+//! leader (`flow_control.rs`). Among equals, the shard with the most resident data gives way. A shard spills on its own
+//! apply thread (`state_machine/spiller.rs`), so the others only wake it.
 //!
 //! A node that is short of memory keeps less than its limit. That happens while a snapshot holds on to the values that
 //! were resident at its start.
@@ -51,7 +52,8 @@ pub struct Tiering {
 #[derive(Default)]
 struct Share {
     resident_bytes: AtomicU64,
-    leads: AtomicBool,
+    follows: AtomicBool,
+    is_behind: AtomicBool,
     /// The shard has nothing to spill.
     is_exhausted: AtomicBool,
     wake: Notify,
@@ -167,7 +169,8 @@ impl Tiering {
     fn next_to_give_way(&self) -> Option<Arc<Share>> {
         let rank = |share: &Arc<Share>| {
             let bytes = share.resident_bytes.load(Relaxed);
-            (!share.leads.load(Relaxed) && bytes > self.limit_bytes() / FOLLOWER_SHARE, bytes)
+            let is_first = share.follows.load(Relaxed) && !share.is_behind.load(Relaxed);
+            (is_first && bytes > self.limit_bytes() / FOLLOWER_SHARE, bytes)
         };
         let shares = self.shares.lock();
         shares.iter().filter_map(Weak::upgrade).filter(|share| !share.is_exhausted.load(Relaxed)).max_by_key(rank)
@@ -214,8 +217,14 @@ impl Residency {
         self.node.excess_bytes() > 0
     }
 
-    pub(crate) fn record_leadership(&self, leads: bool) {
-        self.share.leads.store(leads, Relaxed);
+    /// Records whether another replica leads. Without a leader, this one may have to catch up in order to take over.
+    pub(crate) fn record_following(&self, follows: bool) {
+        self.share.follows.store(follows, Relaxed);
+    }
+
+    /// Records whether this follower limits the writes of its leader.
+    pub(crate) fn record_behind(&self, is_behind: bool) {
+        self.share.is_behind.store(is_behind, Relaxed);
     }
 
     pub(crate) fn record_exhausted(&self, is_exhausted: bool) {
@@ -252,7 +261,7 @@ mod tests {
         node.set_limit(1600);
         let shards = [true, true, false].map(|leads| {
             let shard = Residency::new(Arc::clone(&node));
-            shard.record_leadership(leads);
+            shard.record_following(!leads);
             shard
         });
         let give_way = |sizes: [u64; 3]| {
@@ -261,6 +270,9 @@ mod tests {
         };
         assert_eq!(give_way([800, 600, 200]), [false; 3]);
         assert_eq!(give_way([800, 610, 200]), [false, false, true]);
+        shards[2].record_behind(true);
+        assert_eq!(give_way([800, 610, 200]), [true, false, false]);
+        shards[2].record_behind(false);
         assert_eq!(give_way([800, 710, 100]), [true, false, false]);
         assert_eq!(give_way([800, 810, 100]), [true; 3]);
         give_way([800, 710, 100]);

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use raft::{Group, ReplicaId};
 
 use crate::health::VoterReport;
+use crate::limits::flow_control::WriteQuota;
 use crate::replica::Replica;
 
 /// A replica that has applied all but this many committed entries has caught up.
@@ -51,6 +52,19 @@ impl Replica {
     /// Whether the replica differs from its master, and its data must reach neither clients nor other replicas.
     pub fn has_doubtful_data(&self) -> bool {
         self.shard.checks.is_fenced() || self.shard.checks.is_unconfirmed() && !self.leads()
+    }
+
+    /// On a follower: how much its leader may write until it asks again; `None` if no value is cold.
+    pub fn write_quota(&self, now_ns: u64) -> Option<WriteQuota> {
+        let (shard, group) = (&self.shard, self.group()?);
+        let quota = (shard.limits.headroom.cold_bytes() > 0 && !self.leads()).then(|| {
+            let mut position = shard.applied.progress.position();
+            // A snapshot advances only the applied index.
+            position.index = position.index.max(shard.applied.index());
+            shard.health.pace.lock().sample(now_ns, position, group.commit_index())
+        });
+        shard.limits.residency.record_behind(quota.is_some_and(|quota| quota.bytes.is_some()));
+        quota
     }
 
     /// On the leader: records the reports of the voters that have answered.

@@ -64,6 +64,7 @@ impl Shard {
         };
         let bytes = entry.len() + parts.iter().map(Bytes::len).sum::<usize>();
         owner.restart(bytes);
+        self.batches.open.lock().flow.spend(bytes);
         self.limits.disk.record_batch(bytes);
         let mut proposals: Vec<_> = parts.into_iter().map(|part| self.seal_part(part, term)).collect();
         proposals.push(Sealed { payload: entry, owner, term, evaluation: None });

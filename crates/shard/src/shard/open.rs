@@ -8,6 +8,7 @@ use super::fault_timer::FaultTimer;
 use super::{IN_FLIGHT_MAX, OutstandingBatch, SealContext};
 use crate::batch::Batch;
 use crate::blocked::BlockedId;
+use crate::limits::flow_control::FlowControl;
 use crate::op::BATCH_BYTES_MAX;
 
 /// A batch with this many commands is large. A large batch does not wait for the replies to earlier batches, which may
@@ -54,6 +55,7 @@ pub(super) struct PendingBatches {
     /// applied; `None` if that is not certain.
     pub(super) subscribers_version: Option<u64>,
     pub(super) fault_timer: FaultTimer,
+    pub(super) flow: FlowControl,
     pub(super) paused: bool,
     /// This replica is the only voter.
     pub(super) is_alone: bool,
@@ -79,6 +81,9 @@ impl PendingBatches {
         }
         if (self.evictions.is_some() || !self.steps.is_empty()) && self.has_window() {
             return true;
+        }
+        if self.flow.is_paused() {
+            return false;
         }
         if self.batch.needs_evaluation() {
             return self.is_all_applied();
@@ -133,7 +138,7 @@ impl PendingBatches {
         if self.paused || !self.held.is_empty() {
             return None;
         }
-        if context.is_expiry_behind && !self.is_rejected && self.has_window() {
+        if context.is_expiry_behind && !self.is_rejected && self.has_window() && !self.flow.is_paused() {
             return Some(std::mem::take(&mut self.batch));
         }
         (context.tick && self.in_flight == 0).then(Batch::default)
@@ -144,6 +149,9 @@ impl PendingBatches {
     fn next_before_evaluation(&mut self, context: SealContext) -> Option<Batch> {
         if self.paused || self.is_rejected {
             return None;
+        }
+        if self.flow.is_paused() {
+            return (context.tick && self.in_flight == 0).then(Batch::default);
         }
         if self.background_turns > 0 && self.has_window() {
             let step = || self.steps.pop_front_if(|(_, is_behind)| !*is_behind).map(|(step, _)| step);

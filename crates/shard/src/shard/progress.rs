@@ -8,13 +8,21 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 
 use super::Shard;
+use crate::limits::flow_control::ApplyPosition;
 
 /// A replica is stalled once a single entry or job has taken this long.
 const STALL_MIN_NS: u64 = 5_000_000_000;
 
-/// The current work of a shard's apply thread.
+/// The progress of a shard's apply.
 #[derive(Default)]
-pub(crate) struct Progress(Mutex<Option<Work>>);
+pub(crate) struct Progress(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// The current work of the apply thread.
+    work: Option<Work>,
+    position: ApplyPosition,
+}
 
 #[derive(Clone, Copy)]
 struct Work {
@@ -37,7 +45,9 @@ pub struct Stall {
 impl Progress {
     /// Records the command that runs next.
     pub(crate) fn record_command(&self, name: &'static str, client: Option<u64>) {
-        if let Some(work) = &mut *self.0.lock() {
+        let mut state = self.0.lock();
+        state.position.step_count += 1;
+        if let Some(work) = &mut state.work {
             work.command = Some(name);
             work.client = client;
         }
@@ -45,21 +55,29 @@ impl Progress {
 
     /// Records that no command runs.
     pub(crate) fn forget_command(&self) {
-        if let Some(work) = &mut *self.0.lock() {
+        if let Some(work) = &mut self.0.lock().work {
             work.command = None;
             work.client = None;
         }
     }
 
     /// Records that the next entry of a job begins.
-    pub(crate) fn record_entry(&self, now_ns: impl FnOnce() -> u64) {
-        if let Some(work) = &mut *self.0.lock() {
+    pub(crate) fn record_entry(&self, index: u64, bytes: usize, now_ns: impl FnOnce() -> u64) {
+        let mut state = self.0.lock();
+        state.position.index = index;
+        state.position.entry_bytes += bytes as u64;
+        state.position.step_count += 1;
+        if let Some(work) = &mut state.work {
             *work = Work { since_ns: now_ns(), command: None, client: None };
         }
     }
 
     pub(super) fn is_working(&self) -> bool {
-        self.0.lock().is_some()
+        self.0.lock().work.is_some()
+    }
+
+    pub(crate) fn position(&self) -> ApplyPosition {
+        self.0.lock().position
     }
 }
 
@@ -67,12 +85,12 @@ impl Shard {
     /// The apply thread calls this before a job, without the data lock.
     pub(crate) fn begin_work(&self, now_ns: u64) {
         self.maybe_measure_usage(now_ns);
-        *self.applied.progress.0.lock() = Some(Work { since_ns: now_ns, command: None, client: None });
+        self.applied.progress.0.lock().work = Some(Work { since_ns: now_ns, command: None, client: None });
     }
 
     /// The apply thread calls this after a job, without the data lock.
     pub(crate) fn end_work(&self) {
-        *self.applied.progress.0.lock() = None;
+        self.applied.progress.0.lock().work = None;
         self.retry_lock_waiters();
         self.data.yield_to_readers();
     }
@@ -90,13 +108,13 @@ impl Shard {
     /// For how long apply has waited for a slow read, or has done other work than a command; 0 if it does neither. A slow
     /// command delays all replicas alike, but this delay is the replica's own.
     pub fn held_up_ns(&self, now_ns: u64) -> u64 {
-        let work = self.applied.progress.0.lock().filter(|work| work.command.is_none());
+        let work = self.applied.progress.0.lock().work.filter(|work| work.command.is_none());
         work.map_or(0, |work| now_ns.saturating_sub(work.since_ns))
     }
 
     /// Why this replica makes no progress; `None` if it does, or has nothing to do.
     pub fn stall(&self, now_ns: u64) -> Option<Stall> {
-        let work = (*self.applied.progress.0.lock())?;
+        let work = self.applied.progress.0.lock().work?;
         let passed_ns = now_ns.saturating_sub(work.since_ns);
         let describe = |id| match self.stats.node.client_address(id) {
             address if address.is_empty() => format!("id={id}"),

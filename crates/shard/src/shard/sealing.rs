@@ -5,11 +5,13 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use raft::ReplicaId;
 
 use super::open::PendingBatches;
 use super::{BatchOwner, Batches, ChangeOutputs, OutstandingBatch, ServingState, Shard};
 use crate::batch::{Batch, Placed};
 use crate::entry::{CORRECTIONS_FORMAT, EFFECTS_FORMAT, EVICTION_SEED, SEMANTICS_FORMAT, TRANSACTIONS_FORMAT};
+use crate::limits::flow_control::WriteQuota;
 use crate::scripts::ScriptInputs;
 
 /// A sealed batch, ready to be proposed.
@@ -96,6 +98,7 @@ impl Shard {
             batch.ordinal = Some(open.sealed);
         }
         open.count_entry();
+        open.flow.spend(if evaluation.is_some() { 0 } else { payload.len() });
         open.unanswered += 1;
         open.is_evaluating = evaluation.is_some();
         let commands = batch.commands() as u64;
@@ -193,6 +196,27 @@ impl Batches {
     /// periodically instead of continuously.
     pub(crate) fn retry(&self) {
         self.open.lock().is_rejected = false;
+    }
+
+    /// Records how much a follower lets this leader write. Returns whether the follower begins to limit the writes.
+    pub fn record_quota(&self, follower: ReplicaId, quota: WriteQuota, now_ns: u64) -> bool {
+        let mut open = self.open.lock();
+        let was_limited = open.flow.is_limited();
+        open.flow.grant(follower, quota, now_ns);
+        if was_limited {
+            self.due.notify_one();
+        }
+        !was_limited && open.flow.is_limited()
+    }
+
+    /// Whether a follower limits the writes of this leader.
+    pub fn is_flow_controlled(&self) -> bool {
+        self.open.lock().flow.is_limited()
+    }
+
+    /// Ends the limits of followers that no longer answer.
+    pub(crate) fn expire_quotas(&self, now_ns: u64) {
+        self.open.lock().flow.expire(now_ns);
     }
 
     /// Pauses or resumes sealing, for a leader transfer or a shutdown.

@@ -269,7 +269,7 @@ impl Apply {
     /// Applies one entry. Returns the entry's `BatchOwner`, which the caller must finish when the effects are visible.
     fn apply_entry(&mut self, entry: CommittedEntry<BatchOwner>, turn: &mut Turn<'_>) -> Option<BatchOwner> {
         self.applied_index = entry.id.index;
-        turn.announce_entry(entry.id.index);
+        turn.announce_entry(entry.id.index, entry.payload.as_ref().map_or(0, |payload| payload.len()));
         self.parts.begin_term(entry.id.term);
         let payload = entry.payload?;
         let opened = Reader::open(&payload, &mut self.ranges);

@@ -77,7 +77,7 @@ impl Spiller {
             // Reads may load faster than this thread spills.
             if residency.node.is_overrun() { drop(data.take_loaded()) } else { data.keep_loaded() }
         }
-        residency.record_leadership(shard.role.serving_state() == crate::ServingState::Leading);
+        residency.record_following(shard.role.serving_state() == crate::ServingState::Following);
         residency.record(lock.read().resident_bytes() as u64);
         shard.limits.headroom.record_cold(lock.read().cold_bytes() as u64);
         self.maybe_measure(&residency.node, &shard.stats.node.memory);

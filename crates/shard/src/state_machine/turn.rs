@@ -125,8 +125,8 @@ impl<'a> Turn<'a> {
     }
 
     /// Records which entry comes next, even if it will have no effect.
-    pub(super) fn announce_entry(&mut self, index: u64) {
-        self.shard.applied.progress.record_entry(|| self.clock.monotonic_ns());
+    pub(super) fn announce_entry(&mut self, index: u64, bytes: usize) {
+        self.shard.applied.progress.record_entry(index, bytes, || self.clock.monotonic_ns());
         self.reporting.begin_entry(index);
         self.item.begin_entry(index);
     }

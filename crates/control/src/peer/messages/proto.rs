@@ -4,7 +4,7 @@ use bytes::Bytes;
 use config::SharedValue;
 use prost::Message as _;
 use raft::GroupId;
-use shard::{CheckProgress, CheckQuery, CheckReply, KeyDigest, ReadPoint, VoterReport};
+use shard::{CheckProgress, CheckQuery, CheckReply, KeyDigest, ReadPoint, VoterReport, WriteQuota};
 
 use super::{Answer, Request};
 use crate::failover::profile::Candidacy;
@@ -101,6 +101,7 @@ impl Answer {
                 capacity_bytes,
                 data_bytes,
                 load_bytes_max,
+                quota,
                 report: VoterReport { is_fit, unreached_count },
             } => Kind::Health(proto::Health {
                 capacity_bytes,
@@ -108,6 +109,7 @@ impl Answer {
                 is_fit,
                 unreached_count: unreached_count.into(),
                 load_bytes_max,
+                quota: quota.map(|WriteQuota { bytes, is_behind }| proto::WriteQuota { bytes, is_behind }),
             }),
             Self::MissedChanges { users, settings } => {
                 let setting = |SharedValue { name, value, version }| proto::SharedValue { name, value, version };
@@ -151,9 +153,17 @@ impl Answer {
     pub(super) fn from_proto(bytes: Bytes) -> Option<Self> {
         use proto::answer::Kind;
         Some(match proto::Answer::decode(bytes).ok()?.kind? {
-            Kind::Health(proto::Health { capacity_bytes, data_bytes, is_fit, unreached_count, load_bytes_max }) => {
+            Kind::Health(proto::Health {
+                capacity_bytes,
+                data_bytes,
+                is_fit,
+                unreached_count,
+                load_bytes_max,
+                quota,
+            }) => {
+                let quota = quota.map(|proto::WriteQuota { bytes, is_behind }| WriteQuota { bytes, is_behind });
                 let report = VoterReport { is_fit, unreached_count: unreached_count.try_into().ok()? };
-                Self::Health { capacity_bytes, data_bytes, load_bytes_max, report }
+                Self::Health { capacity_bytes, data_bytes, load_bytes_max, quota, report }
             }
             Kind::Candidacy(proto::Candidacy { min_replicas, unfit_groups, preferred_groups }) => {
                 Self::Candidacy(Candidacy {

@@ -112,6 +112,7 @@ fn answers_come_back_as_they_were_and_cuts_are_noticed() {
             capacity_bytes: 7,
             data_bytes: 8,
             load_bytes_max: Some(9),
+            quota: Some(shard::WriteQuota { bytes: Some(10), is_behind: true }),
             report: shard::VoterReport { is_fit: true, unreached_count: 2 },
         },
         Answer::Check(shard::CheckReply::Digest(7, Some("damaged".into()), Some(ReplicaId(3)))),

@@ -130,6 +130,9 @@ fn tiering(node: &Service, lines: &mut Lines) {
     lines.add("cairn_spills", stats.write_count);
     lines.add("cairn_cold_loads", stats.read_count);
     lines.add("cairn_cold_load_usec", stats.read_ns / 1000);
+    let replicas = node.control.replicas();
+    let limited = replicas.iter().filter(|replica| replica.shard.batches.is_flow_controlled());
+    lines.add("cairn_flow_controlled_shards", limited.count());
 }
 
 /// Adds the shard's fields about scripts and functions.
