@@ -211,3 +211,25 @@ fn the_master_that_a_sentinel_port_names_during_a_planned_failover_does_not_lack
 fn sentinel_port_of(node: &Server) -> Client {
     Client::connect(node.client().run("CONFIG GET sentinel-port").elements()[1].text().parse().expect("a port"))
 }
+
+#[test]
+fn a_sentinel_whose_disk_hangs_still_answers_and_is_reported() {
+    let _room = Room::take(4);
+    let first = start(&format!("{USERS}admin-port {}\n", free_port()), &[]);
+    let _second = start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]);
+    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", first.port);
+    let (voter, admin) = (start(&lines, &["--sentinel"]), Admin::of([&first]));
+    await_reply(voter.port, &format!("SENTINEL CKQUORUM {NAME}"), "OK ");
+    let other = start(&lines, &["--sentinel"]);
+    admin.await_well();
+    // The next rewrite of the file waits for a reader of this pipe.
+    let aside = other.directory().join(&format!("{FILE}.rewriting"));
+    let make_pipe = || rustix::fs::mkfifoat(rustix::fs::CWD, &aside, rustix::fs::Mode::RWXU).ok();
+    wait_for("the end of a rewrite", make_pipe);
+    assert_eq!(other.client().run(&format!("SENTINEL SET {NAME} down-after-milliseconds 9000")), Value::ok());
+    admin.await_status(5, &format!("{}, whose dir hangs", other.port));
+    let named = other.client().run(&format!("SENTINEL GET-MASTER-ADDR-BY-NAME {NAME}"));
+    assert_eq!(named.elements()[1].text(), first.port.to_string());
+    let _reader = std::fs::File::open(&aside).expect("it is the test's");
+    admin.await_well();
+}

@@ -39,9 +39,11 @@ pub const OTHER_DATA: &str = "other-data";
 pub const FORMER_DATA: &str = "former-data";
 /// The first word of the message `bad-configuration,,SENTINEL_ID`: that Sentinel could not start again with its file.
 pub const BAD_CONFIGURATION: &str = "bad-configuration";
+/// The first word of the message `failing-disk,,SENTINEL_ID`: the disk of that Sentinel hangs or cannot be written.
+pub const FAILING_DISK: &str = "failing-disk";
 /// The first words of all reports of faults.
-pub const REPORTS: [&str; 7] =
-    [BAD_CONFIGURATION, UNREACHED, CHANGED_SECRET, STRAY, SECOND_MASTER, OTHER_DATA, FORMER_DATA];
+pub const REPORTS: [&str; 8] =
+    [BAD_CONFIGURATION, FAILING_DISK, UNREACHED, CHANGED_SECRET, STRAY, SECOND_MASTER, OTHER_DATA, FORMER_DATA];
 
 /// The last known state of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

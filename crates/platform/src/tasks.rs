@@ -151,6 +151,7 @@ impl Threads for OsThreads {
             NodeThread::Admin => "admin".to_owned(),
             NodeThread::Load => "load".to_owned(),
             NodeThread::Sentinel => "sentinel".to_owned(),
+            NodeThread::Housekeeping => "housekeeping".to_owned(),
         };
         let on_start = self.on_start;
         // The runtime is created on its thread and cannot leave it, so the tasks of a connection need no locks.

@@ -24,6 +24,8 @@ pub enum NodeThread {
     Load,
     /// Answers Sentinel clients.
     Sentinel,
+    /// Does the file I/O of a process with `--sentinel`.
+    Housekeeping,
     /// Serves operators: gRPC, HTTP, and the admin requests of other nodes.
     Admin,
 }

@@ -1,8 +1,8 @@
 //! A process with `--sentinel`: answers Sentinel clients, watches the masters in its configuration file, and runs a
 //! voter process for each master (supervisor.rs).
 //!
-//! The main thread handles signals. The Sentinel thread serves clients, polls the watched servers, rewrites the
-//! configuration file and runs the voter processes.
+//! The main thread handles signals. The Sentinel thread serves clients and polls the watched servers. It touches no
+//! file: housekeeping.rs does.
 
 use std::fs;
 use std::net::IpAddr;
@@ -10,9 +10,7 @@ use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
-use adapters::sentinel::BAD_CONFIGURATION;
 use anyhow::Context as _;
 use node::config::{Config, Loaded, Sentinel, SentinelCommand};
 use node::tasks::spawn;
@@ -28,14 +26,9 @@ use crate::process::clock::SystemClock;
 use crate::process::logging::{BANNER, Log};
 use crate::process::signals::Signals;
 use crate::process::{files, systemd};
+use crate::sentinel_mode::housekeeping::Housekeeping;
 use crate::sentinel_mode::port::{process, serve};
-use crate::sentinel_mode::supervisor::Voters;
 use crate::tls::Tls;
-
-/// How often the configuration file and the voter processes are checked.
-const POLL_EVERY: Duration = Duration::from_millis(500);
-/// The search for faults reads files, so it runs less often.
-const FAULTS_EVERY_ROUNDS: u32 = 4;
 
 /// Runs the Sentinel process until a signal or SHUTDOWN ends it.
 pub(crate) fn run(call: SentinelCommand) -> anyhow::Result<()> {
@@ -72,12 +65,13 @@ pub(crate) fn run(call: SentinelCommand) -> anyhow::Result<()> {
     sentinel.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let (stop, stopped) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let (ended, has_ended) = oneshot::channel();
+    let housekeeping = Housekeeping::start(&config, &home, file).context("starting a thread")?;
     let work = {
         let (config, stop, stopped) = (config.clone(), Arc::clone(&stop), Arc::clone(&stopped));
         let audit = audit.clone();
         move || -> Pin<Box<dyn Future<Output = ()>>> {
             Box::pin(async move {
-                watch(listeners, &config, sentinel, &home, file, audit, (stop, stopped)).await;
+                watch(listeners, &config, sentinel, housekeeping, audit, (stop, stopped)).await;
                 // The receiver may already be gone.
                 let _ = ended.send(());
             })
@@ -136,8 +130,7 @@ async fn watch(
     listeners: Ports,
     config: &Config,
     lines: Sentinel,
-    home: &Path,
-    file: Option<PathBuf>,
+    housekeeping: Housekeeping,
     audit: AuditLog,
     (stop, asks_to_stop): (Arc<Notify>, Arc<Notify>),
 ) {
@@ -158,48 +151,10 @@ async fn watch(
         SentinelServer::new(Rc::clone(&watch), config.clone(), SystemClock, process(port, id), audit.into_recorder());
     drop(spawn(serve(listeners, server, config.clone())));
     drop(spawn(Rc::clone(&watch).run()));
-    let mut voters = Voters::new(home, config);
-    let mut written = String::new();
-    for round in (0..FAULTS_EVERY_ROUNDS).cycle() {
-        tokio::select! {
-            biased;
-            () = stop.notified() => break,
-            () = tokio::time::sleep(POLL_EVERY) => (),
-        }
-        if let Some(file) = &file {
-            rewrite_config(file, &watch.lines(), &mut written);
-        }
-        let watched = watch.lines().masters;
-        voters.maintain(&watch.invitations(), &watched);
-        if round == 0 {
-            let mut faults = voters.faults(&watched);
-            let lost = crate::next_start::lost_masters(config, &watched);
-            faults.extend(lost.iter().map(|master| (master.name.clone(), BAD_CONFIGURATION)));
-            watch.set_voter_faults(faults);
-        }
+    tokio::select! {
+        biased;
+        () = stop.notified() => (),
+        () = housekeeping.follow(&watch) => (),
     }
-    voters.stop().await;
-}
-
-/// Writes the `sentinel` lines into the file when they have changed, as Redis's Sentinel does.
-fn rewrite_config(file: &Path, lines: &Sentinel, written: &mut String) {
-    let present = format!("{lines:?}");
-    if present == *written {
-        return;
-    }
-    *written = present;
-    let write = || -> Result<(), String> {
-        let original = fs::read(file).map_err(|why| why.to_string())?;
-        let text = lines.rewritten(&original)?;
-        if text == original {
-            return Ok(());
-        }
-        node::config::replace(file, &text).map_err(|why| why.to_string())
-    };
-    if let Err(why) = write() {
-        tracing::warn!(
-            "{} is not kept up to date, so the next start knows only the addresses that it has now: {why}",
-            file.display()
-        );
-    }
+    housekeeping.stop().await;
 }

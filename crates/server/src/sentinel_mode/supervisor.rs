@@ -19,7 +19,7 @@ use sentinel::Invitation;
 /// How many calls of `Voters::maintain` to wait before an exited process is restarted.
 const AGAIN_AFTER: u32 = 4;
 /// How long the processes may take to exit.
-const ENDS_WITHIN: Duration = Duration::from_secs(9);
+pub(super) const ENDS_WITHIN: Duration = Duration::from_secs(9);
 const POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// The voter processes of a Sentinel, by the name of their master.

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use adapters::sentinel::{BAD_CONFIGURATION, CHANGED_SECRET, FORMER_DATA, OTHER_DATA, SECOND_MASTER, STRAY, UNREACHED};
+use adapters::sentinel::{
+    BAD_CONFIGURATION, CHANGED_SECRET, FAILING_DISK, FORMER_DATA, OTHER_DATA, SECOND_MASTER, STRAY, UNREACHED,
+};
 use admin_api::Problem;
 use commands::Subscribed;
 use raft::{Clock as _, Member, NodeId};
@@ -17,6 +19,7 @@ pub(super) fn problems(node: &Service) -> impl Iterator<Item = Problem> {
         .into_iter()
         .flatten()
         .chain(reports(node, BAD_CONFIGURATION).into_iter().filter_map(|sentinel| of_configuration(node, &sentinel)))
+        .chain(reports(node, FAILING_DISK).into_iter().filter_map(|sentinel| of_disk(node, &sentinel)))
 }
 
 /// Sentinels also see a second master at which the servers cannot log in, or whose replicas are down.
@@ -85,6 +88,12 @@ fn of_configuration(node: &Service, sentinel: &str) -> Option<Problem> {
         "has the Sentinel {sentinel}, which could not start again with its file, or would lose this master or its login"
     );
     let advice = "undo the last change of that file, or restart the Sentinel if it is meant; `cairn-server --check-config FILE --sentinel` explains an error";
+    node.control.home().leads().then(|| Problem { allows_restart: true, ..problem("member", text, advice) })
+}
+
+fn of_disk(node: &Service, sentinel: &str) -> Option<Problem> {
+    let text = format!("has the Sentinel {sentinel}, whose dir hangs, is missing or cannot be written");
+    let advice = "repair its disk, and restart that Sentinel. Until then it cannot take over a vote";
     node.control.home().leads().then(|| Problem { allows_restart: true, ..problem("member", text, advice) })
 }
 
