@@ -1,6 +1,7 @@
 //! `maxmemory-resident`: more data than memory.
 
 mod field_expiry;
+mod flow_control;
 mod memory_cap;
 mod without_limit;
 

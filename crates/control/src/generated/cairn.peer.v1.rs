@@ -176,6 +176,19 @@ pub struct Health {
     /// How much of its cold values one command may load, if not all of them would fit.
     #[prost(uint64, optional, tag = "5")]
     pub load_bytes_max: ::core::option::Option<u64>,
+    /// Only if the replica has cold values. The leader then asks ten times a second.
+    #[prost(message, optional, tag = "6")]
+    pub quota: ::core::option::Option<WriteQuota>,
+}
+/// How much the leader may propose until it asks again.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WriteQuota {
+    /// Absent if there is no limit.
+    #[prost(uint64, optional, tag = "1")]
+    pub bytes: ::core::option::Option<u64>,
+    /// Deduct what you have proposed beyond the earlier quotas.
+    #[prost(bool, tag = "2")]
+    pub is_behind: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadPointRequest {

@@ -1,0 +1,47 @@
+//! A master slows its writes down to the pace of a replica that loads cold values.
+
+use rustix::process::Signal;
+
+use super::number;
+use crate::harness::trio::Trio;
+use crate::harness::{Value, wait_for};
+
+/// Together the hashes exceed what a replica keeps in memory for one round of entries.
+const HASH_COUNT: usize = 24;
+const FIELD_COUNT: usize = 1000;
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_that_loads_a_value_for_each_write_sets_the_pace_unless_it_hangs() {
+    let mut trio = Trio::start(&[]);
+    let leader = trio.leader();
+    let slow = trio.others(leader)[0];
+    let mut client = trio.nodes[leader].client();
+    let fields: String = (0..FIELD_COUNT).map(|field| format!(" field{field} {}", "v".repeat(1000))).collect();
+    for hash in 0..HASH_COUNT {
+        assert_eq!(client.run(&format!("HSET h{hash}{fields}")), Value::Integer(FIELD_COUNT as i64));
+    }
+    assert_eq!(trio.nodes[slow].client().run("CONFIG SET maxmemory-resident 1mb"), Value::ok());
+    wait_for("cold values", || (number(&trio.nodes[slow], "cairn_cold_bytes") > 0).then_some(()));
+
+    let mut write = |count| {
+        for hash in (0..HASH_COUNT).cycle().take(count) {
+            assert!(!client.run(&format!("HINCRBY h{hash} count 1")).is_error(""));
+        }
+    };
+    let is_limited = |trio: &Trio| number(&trio.nodes[leader], "cairn_flow_controlled_shards") == 1;
+    wait_for("flow control", || {
+        write(10 * HASH_COUNT);
+        is_limited(&trio).then_some(())
+    });
+    let loads = |trio: &Trio| number(&trio.nodes[slow], "cairn_cold_loads");
+    let before = loads(&trio);
+    write(1000);
+    let load_count = loads(&trio) - before;
+    assert!(load_count >= 500, "the replica has made {load_count} loads during 1000 writes");
+
+    trio.nodes[slow].process().signal(Signal::STOP);
+    write(100);
+    wait_for("the end of flow control", || (!is_limited(&trio)).then_some(()));
+    trio.nodes[slow].process().signal(Signal::CONT);
+}
