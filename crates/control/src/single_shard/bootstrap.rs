@@ -27,7 +27,7 @@ use crate::control_plane::ControlPlane;
 use crate::lifecycle::Failure;
 use crate::peer::addresses::{PeerTransport, any_node_at};
 use crate::peer::messages::{Answer, Identity, Request};
-use crate::peer::request::{ANSWER_WITHIN, ask, ask_each};
+use crate::peer::request::ask;
 use crate::propagation::missed_changes;
 use crate::quarantine::decision::{self, QuarantineDecision};
 use crate::quarantine::outdated_sole_voter;
@@ -380,11 +380,8 @@ async fn ask_to_become_voter(node: Arc<ControlPlane>, group: Group, listed: Init
 
 /// The address of a peer that has continued the group `own` after a recovery.
 async fn find_survivor(transport: &PeerTransport, own: GroupId, peers: &[PeerAddress]) -> Option<String> {
-    let answers = ask_each(transport, peers, &Request::Probe, ANSWER_WITHIN).await;
-    peers.iter().zip(answers).find_map(|(peer, answer)| match answer? {
-        Answer::Node { group, .. } => group?.recoveries_since(own).map(|_| peer.address.clone()),
-        _ => None,
-    })
+    let groups = superseded::ask_groups(transport, peers).await;
+    peers.iter().zip(groups).find_map(|(peer, group)| group?.recoveries_since(own).map(|_| peer.address.clone()))
 }
 
 /// Gives up a fresh replica that has got no entry, because `survivor` has continued its group after a recovery. The

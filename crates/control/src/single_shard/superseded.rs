@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platform::DynLogStore;
-use raft::{Clock as _, Group, GroupId, LogChange, LogStore as _, Member, NodeId};
+use raft::{Clock as _, Group, GroupId, LogChange, LogStore as _, Member, NodeId, PeerAddress};
 
 use crate::control_plane::ControlPlane;
 use crate::lifecycle::Failure;
@@ -31,6 +31,12 @@ const ASK_EVERY: Duration = Duration::from_secs(2);
 /// A round that takes this long shows that the process was paused. REPLICAOF NO ONE waits as long for a master.
 const PAUSED_NS: u64 = 4_000_000_000;
 
+/// The group of each peer; `None` if it has none, or does not answer.
+pub(super) async fn ask_groups(transport: &PeerTransport, peers: &[PeerAddress]) -> Vec<Option<GroupId>> {
+    let answers = ask_each(transport, peers, &Request::Probe, ANSWER_WITHIN).await;
+    answers.into_iter().map(|answer| if let Answer::Node { group, .. } = answer? { group } else { None }).collect()
+}
+
 /// The groups that members have reported in one round of requests.
 struct Survey<'a> {
     own: GroupId,
@@ -40,11 +46,8 @@ struct Survey<'a> {
 impl<'a> Survey<'a> {
     async fn take(transport: &PeerTransport, own: GroupId, members: &[&'a Member]) -> Self {
         let addresses: Vec<_> = members.iter().map(|member| member.address()).collect();
-        let answers = ask_each(transport, &addresses, &Request::Probe, ANSWER_WITHIN).await;
-        let groups = members.iter().zip(answers).filter_map(|(member, answer)| match answer? {
-            Answer::Node { group, .. } => Some((*member, group?)),
-            _ => None,
-        });
+        let answers = ask_groups(transport, &addresses).await;
+        let groups = members.iter().zip(answers).filter_map(|(member, group)| Some((*member, group?)));
         Self { own, groups: groups.collect() }
     }
 
