@@ -61,19 +61,27 @@ pub struct SpilledValue {
 }
 
 impl SpillFile {
-    /// Empties the file that an earlier process has left in a data directory. The caller must have locked that. Also
-    /// returns whether there was such a file.
+    /// Opens the file in a data directory, which the caller must have locked. Also returns the result of [`Self::clear`].
+    ///
+    /// # Errors
+    /// If the file of an earlier process cannot be deleted.
+    pub fn open(directory: &Path) -> io::Result<(Arc<Self>, bool)> {
+        let existed = Self::clear(directory)?;
+        Ok((Self::with(directory.join(NAME), OnceLock::new()), existed))
+    }
+
+    /// Empties the file that an earlier process has left. Returns whether there was one.
     ///
     /// # Errors
     /// If the file cannot be deleted.
-    pub fn open(directory: &Path) -> io::Result<(Arc<Self>, bool)> {
+    pub fn clear(directory: &Path) -> io::Result<bool> {
         let path = directory.join(NAME);
         let existed = remove(&path)?;
         if existed {
             // This start may be interrupted, so the next one needs the name too. A full disk must not prevent a start.
             _ = create(&path);
         }
-        Ok((Self::with(path, OnceLock::new()), existed))
+        Ok(existed)
     }
 
     /// Deletes the file if this process has not written to it.

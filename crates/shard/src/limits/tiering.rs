@@ -40,9 +40,11 @@ pub struct Tiering {
     resident_bytes: AtomicU64,
     /// By how much the lack of memory lowers the limit.
     shortage_bytes: AtomicU64,
+    /// See [`Tiering::is_short`].
     is_short: AtomicBool,
     /// The data may exceed the memory, even if no value is cold yet.
     may_exceed_memory: AtomicBool,
+    /// See [`Tiering::record_started`].
     has_started: AtomicBool,
     /// The last flush of the store has failed.
     is_failing: AtomicBool,
@@ -125,7 +127,7 @@ impl Tiering {
 
     /// Whether the data exceeds the limit, and the store cannot be written.
     pub fn is_stuck(&self) -> bool {
-        self.is_failing.load(Relaxed) && self.excess_bytes() > 0
+        self.is_failing.load(Relaxed) && self.is_over()
     }
 
     pub(crate) fn spill(&self) -> Option<&Spill> {
@@ -151,6 +153,11 @@ impl Tiering {
         let kept_bytes = room_bytes.clamp(limit_bytes / KEPT_SHARE, limit_bytes);
         self.shortage_bytes.store(limit_bytes - kept_bytes, Relaxed);
         self.is_short.store(spare_bytes < 0 || kept_bytes < limit_bytes, Relaxed);
+    }
+
+    /// Whether the data exceeds the limit.
+    pub(crate) fn is_over(&self) -> bool {
+        self.excess_bytes() > 0
     }
 
     /// Whether the data is well beyond the limit.
@@ -214,7 +221,7 @@ impl Residency {
         if change != 0 {
             self.node.resident_bytes.fetch_add(change, Relaxed);
         }
-        self.node.excess_bytes() > 0
+        self.node.is_over()
     }
 
     /// Records whether another replica leads. Without a leader, this one may have to catch up in order to take over.
@@ -233,7 +240,7 @@ impl Residency {
 
     /// Whether this shard has to spill now. If it is another one's turn, that is woken.
     pub(crate) fn must_give_way(&self) -> bool {
-        let Some(next) = (self.node.excess_bytes() > 0).then(|| self.node.next_to_give_way()).flatten() else {
+        let Some(next) = self.node.is_over().then(|| self.node.next_to_give_way()).flatten() else {
             return false;
         };
         if Arc::ptr_eq(&next, &self.share) {

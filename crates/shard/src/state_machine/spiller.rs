@@ -99,12 +99,20 @@ impl Spiller {
         let wanted_bytes = wanted_free_bytes(tiering, memory);
         // The copies that views cause do not show in the size of the data.
         let may_be_short = has_views || tiering.is_short() || memory.free_bytes() < wanted_bytes;
-        if may_be_short && self.measured.is_none_or(|at| at.elapsed() >= MEASURE_EVERY) {
-            self.measured = Some(Instant::now());
+        if may_be_short && self.is_time_to_measure() {
             let free_bytes = memory.measure().map_or(i64::MAX, |sample| sample.free_bytes);
             tiering.record_spare(free_bytes.saturating_sub_unsigned(wanted_bytes));
         }
         self.sweep.skips_shared = has_views && tiering.is_short();
+    }
+
+    /// Returns true at most once in [`MEASURE_EVERY`].
+    fn is_time_to_measure(&mut self) -> bool {
+        let is_due = self.measured.is_none_or(|at| at.elapsed() >= MEASURE_EVERY);
+        if is_due {
+            self.measured = Some(Instant::now());
+        }
+        is_due
     }
 
     /// Spills under the caller's lock, if the running job has made much data resident.
@@ -131,32 +139,21 @@ impl Spiller {
     /// Spills keys of a snapshot that is being read.
     pub(crate) fn run_while_loading(&mut self, shard: &Shard, reader: &mut rdb::SnapshotReader) {
         let (residency, memory) = (&shard.limits.residency, &shard.stats.node.memory);
-        let measures = self.measured.is_none_or(|at| at.elapsed() >= MEASURE_EVERY);
+        let measures = self.is_time_to_measure();
         if measures {
-            self.measured = Some(Instant::now());
-            let is_exceeded = || memory.measure_allocated().is_some_and(|sample| sample.spare_bytes() < 0);
-            if residency.node.limit_bytes() == 0 && is_exceeded() {
-                tracing::warn!(
-                    "a snapshot exceeds the memory, so a part of it goes to the disk: set maxmemory-resident"
-                );
-                residency.node.record_exceeded_memory();
-            }
+            detect_exceeded_memory(&residency.node, memory);
         }
         residency.node.fit_to(memory);
         let Some(spill) = residency.node.spill().filter(|_| residency.node.limit_bytes() > 0) else { return };
-        let unfinished_bytes = reader.spill_unfinished(None);
+        // First the key that is being read, which may be a queue of any length.
+        let unfinished_bytes = reader.spill_unfinished(Some(&*spill.store).filter(|_| residency.node.is_over()));
         let Some(keyspace) = reader.keyspace_mut() else { return };
         keyspace.begin_tiering();
-        let resident_bytes = (keyspace.resident_bytes() + unfinished_bytes) as u64;
-        if measures {
-            residency.record(resident_bytes);
-            record_allocated(&residency.node, memory);
-        }
-        let is_over = residency.record(resident_bytes);
-        let unfinished_bytes = reader.spill_unfinished(Some(&*spill.store).filter(|_| is_over));
-        let keyspace = reader.keyspace_mut().expect("it was there");
         residency.node.flush();
         residency.record((keyspace.resident_bytes() + unfinished_bytes) as u64);
+        if measures {
+            record_allocated(&residency.node, memory);
+        }
         self.give_way(residency, spill, |step| {
             let (spilled, resident_bytes) = step(keyspace, keyspace.clock_ms());
             (spilled, resident_bytes + unfinished_bytes)
@@ -201,6 +198,14 @@ fn wanted_free_bytes(tiering: &Tiering, memory: &NodeMemory) -> u64 {
     let share = if memory.has_lasting_views() { FREE_SHARE_WITH_VIEWS } else { FREE_SHARE };
     let for_writes = (tiering.limit_bytes() / share).max(FREE_BYTES_MIN.min(memory.limit_bytes() / FREE_SHARE));
     for_writes + memory.large_cold_bytes()
+}
+
+/// Lets a node without a limit spill, once a snapshot has filled its memory.
+fn detect_exceeded_memory(tiering: &Tiering, memory: &NodeMemory) {
+    if tiering.limit_bytes() == 0 && memory.measure_allocated().is_some_and(|sample| sample.spare_bytes() < 0) {
+        tracing::warn!("a snapshot exceeds the memory, so a part of it goes to the disk: set maxmemory-resident");
+        tiering.record_exceeded_memory();
+    }
 }
 
 /// Like [`Spiller::maybe_measure`], in the middle of a job.

@@ -96,7 +96,7 @@ impl Drop for TemporaryServer {
         // The server may not have saved its last users yet. Without that file, the next start reads them from the log.
         let _ = std::fs::remove_file(self.dir.join(crate::saved_users::FILE));
         // This only frees disk space early.
-        let _ = SpillFile::open(&self.dir);
+        let _ = SpillFile::clear(&self.dir);
     }
 }
 
