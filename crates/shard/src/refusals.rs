@@ -13,7 +13,7 @@ pub const MISCONF: &str = "MISCONF The disk that holds the data directory is nea
 pub const OOM: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 /// The reply to a command that adds more data than one of the shard's voters has memory for.
 pub const NODE_OOM: &str = "OOM command not allowed when a node of the shard is near the memory limit of its machine, \
-    cgroup or rlimit: delete keys or add memory (see cairn_node_headroom_bytes in INFO).";
+    cgroup or rlimit: send smaller batches, delete keys or add memory (see cairn_node_headroom_bytes in INFO).";
 /// A leader's reply to a write when the log makes no progress although a majority answers.
 pub(crate) const STALLED: &str = "MISCONF The disk that holds the data directory, here or on most replicas, has not \
     answered for a minute: the write was not done.";

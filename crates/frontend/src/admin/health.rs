@@ -330,7 +330,9 @@ fn of_replica(replica: &Arc<Replica>) -> Option<Problem> {
         let full = problem("memory", format!("refuses writes: shard {shard} has reached {limit}"), advice);
         Problem { is_outage: true, allows_restart: true, ..full }
     } else if replica.is_building_indexes() {
-        problem("member", format!("is building the search indexes of shard {shard}"), "wait")
+        let work =
+            if replica.shard.data.is_loading_snapshot() { "loading a snapshot" } else { "building the search indexes" };
+        problem("member", format!("is {work} of shard {shard}"), "wait")
     } else {
         return None;
     };

@@ -79,6 +79,7 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
         {
             "this replica has won an election, but is not allowed to be the master"
         }
+        _ if home.is_building_indexes() && home.shard.data.is_loading_snapshot() => "a snapshot is being loaded",
         _ if home.is_building_indexes() => "the search indexes are being built",
         _ if why_no_connections(node).is_some() => "this node accepts no more connections",
         None if node.control.is_cut_off() => "no other node of the cluster answers",
