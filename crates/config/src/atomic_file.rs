@@ -32,7 +32,7 @@ pub fn replace(file: &Path, text: &[u8]) -> io::Result<()> {
 ///
 /// # Errors
 /// Why the file was not replaced, if it cannot be removed either.
-pub fn replace_or_remove(file: &Path, text: &[u8]) -> io::Result<()> {
+pub(crate) fn replace_or_remove(file: &Path, text: &[u8]) -> io::Result<()> {
     if fs::read(file).is_ok_and(|present| present == text) {
         return Ok(());
     }

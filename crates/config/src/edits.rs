@@ -169,13 +169,13 @@ impl Config {
     }
 
     fn read_settings_record(&self) -> Option<Vec<String>> {
-        let text = String::from_utf8(records::read(&self.settings_record_path())?).ok()?;
+        let text = String::from_utf8(self.shared.records.read(&self.settings_record_path())?).ok()?;
         Some(text.strip_prefix(HEAD)?.split_inclusive('\n').map(str::to_owned).collect())
     }
 
     fn write_settings_record(&self, lines: &[String]) {
         let path = self.settings_record_path();
-        if let Err(why) = records::write(&path, [HEAD, &lines.concat()].concat().as_bytes()) {
+        if let Err(why) = self.shared.records.write(&path, [HEAD, &lines.concat()].concat().as_bytes()) {
             tracing::warn!("{} is outdated, so the next start may undo a CONFIG SET: {why}", path.display());
         }
     }

@@ -46,7 +46,7 @@ use parking_lot::{Mutex, RwLock};
 use users::UserList;
 
 pub use acl::Users;
-pub use atomic_file::{replace, replace_or_remove};
+pub use atomic_file::replace;
 pub use command_line::backups::{BackupCommand, BackupTask, RestoreAs, slots_of_share};
 pub use command_line::help::{help, sample};
 pub use command_line::import::{Import, ImportFrom, ServerUrl};
@@ -108,6 +108,7 @@ struct Shared {
     edited_ms: OnceLock<u64>,
     /// Held while the record of `edits.rs` changes.
     recording: Mutex<()>,
+    records: records::Records,
     /// See [`Config::read_next_start_with`].
     read_next_start: OnceLock<fn(&Config) -> Option<Settings>>,
     values: shared_values::SharedValues,
@@ -186,6 +187,7 @@ impl Config {
                 shard_edits: Mutex::default(),
                 edited_ms: OnceLock::new(),
                 recording: Mutex::default(),
+                records: records::Records::default(),
                 read_next_start: OnceLock::new(),
                 values: shared_values::SharedValues::default(),
                 member_settings,

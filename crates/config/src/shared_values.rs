@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 
 use crate::directives::shared::of_all_nodes;
-use crate::{Config, Plan, Settings, records, words};
+use crate::{Config, Plan, Settings, words};
 
 const FILE: &str = "shared-settings";
 const HEAD: &[u8] = b"# Cairn shared settings 1\n";
@@ -183,7 +183,7 @@ impl Config {
         let _saving = self.shared.values.saving.lock();
         let Some(text) = self.shared.values.state.lock().unsaved(cluster) else { return };
         let path = self.shared_values_path();
-        if records::write(&path, &text).is_err() || !path.exists() {
+        if self.shared.records.write(&path, &text).is_err() || !path.exists() {
             tracing::warn!("{} cannot be written: the next start gets these settings from other nodes", path.display());
         }
         self.shared.values.state.lock().saved = Some(text);
@@ -192,7 +192,7 @@ impl Config {
     /// Applies the saved values, or the edits that replace them.
     pub(crate) fn load_shared_values(&self, edits: Vec<(&'static str, String)>, edited_ms: u64) {
         let path = self.shared_values_path();
-        let text = records::read(&path).unwrap_or_else(|| HEAD.to_vec());
+        let text = self.shared.records.read(&path).unwrap_or_else(|| HEAD.to_vec());
         let saved = parse(&text).unwrap_or_else(|| {
             tracing::warn!("{} cannot be read: the node gets these settings from other nodes", path.display());
             Vec::new()

@@ -137,7 +137,8 @@ pub(crate) fn start(
     });
     let node = Node::start(start).context("starting the node's threads")?;
     store.on_sync(node.sync_recorder());
-    store.start_watchdog().context("starting the thread that checks the disk")?;
+    let recorded = config.clone();
+    store.start_watchdog(move || recorded.repair_files()).context("starting the thread that checks the disk")?;
     Ok((node, store))
 }
 

@@ -87,7 +87,7 @@ pub(crate) async fn keep_saving(node: &Node, config: &Config) {
         // Record the change BEFORE saving it. A start after a crash in between then sees it as a missed change.
         config.record_changed_users(|| crate::next_start::read_users(config));
         let path = path_of(config);
-        if let Err(why) = node::config::replace_or_remove(&path, &encode(users)) {
+        if let Err(why) = config.keep_file(&path, encode(users)) {
             tracing::warn!("{} is outdated, so the next start begins with older users: {why}", path.display());
         }
         config.record_saved_users(version);

@@ -57,8 +57,7 @@ pub(crate) fn has_other_inode(dir: &Path) -> bool {
 
 /// Records the current inode of sled's file in the file `place`, so that a copy of the directory can be detected.
 pub(crate) fn record_location(dir: &Path) {
-    let Some(inode) = inode(dir) else { return };
-    let text = format!("{HEAD}\ninode {inode}\n");
+    let Some(text) = location(dir) else { return };
     let path = dir.join("place");
     if fs::read(&path).is_ok_and(|recorded| recorded == text.as_bytes()) {
         return;
@@ -67,6 +66,22 @@ pub(crate) fn record_location(dir: &Path) {
         // The write can fail, for example on a full disk. The next start then examines the directory again.
         tracing::warn!("{error}");
     }
+}
+
+/// Writes the file `place` anew if it is damaged or missing.
+pub(crate) fn maybe_repair_location(dir: &Path) -> Result<(), Error> {
+    let path = dir.join("place");
+    match (files::read_if_present(&path)?, location(dir)) {
+        (Some(found), Some(text)) if found != text.as_bytes() => files::repair(&path, text.as_bytes()),
+        // The disk may still be as full as at the start.
+        (None, Some(text)) => files::repair(&path, text.as_bytes()).or(Ok(())),
+        _ => Ok(()),
+    }
+}
+
+/// What the file `place` should contain.
+fn location(dir: &Path) -> Option<String> {
+    inode(dir).map(|inode| format!("{HEAD}\ninode {inode}\n"))
 }
 
 fn inode(dir: &Path) -> Option<u64> {

@@ -20,8 +20,10 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut};
 use parking_lot::Mutex;
 
+use crate::files;
 use crate::files_thread::FilesThread;
-use crate::{files, origin};
+use crate::origin::Origin;
+use crate::watchdog::Repair;
 
 const MAGIC: &[u8; 8] = b"CAIRNOTE";
 const FORMAT: u32 = 1;
@@ -37,7 +39,7 @@ const WRITES_PER_SYNC: u32 = 30;
 /// A handle of the file `notes`, in which this node records what other nodes have acknowledged. Cheap to clone.
 #[derive(Clone)]
 pub struct Notes {
-    dir: PathBuf,
+    origin: Arc<Mutex<Origin>>,
     files: FilesThread,
     /// The bytes that the next write stores in the file.
     next: Arc<Mutex<Option<Vec<u8>>>>,
@@ -48,22 +50,31 @@ pub struct Notes {
 impl Notes {
     pub(crate) fn new(dir: &Path, files: FilesThread) -> Self {
         let slots = Arc::new(Mutex::new(Slots::new(dir.join("notes"))));
-        Self { dir: dir.to_path_buf(), files, next: Arc::default(), slots }
+        Self { origin: Arc::new(Mutex::new(Origin::of(dir))), files, next: Arc::default(), slots }
     }
 
     /// Whether the directory was copied since the last [`Self::mark_original`]. Blocks, so call it only at the start.
     pub fn is_copy(&self) -> bool {
-        origin::was_copied(&self.dir)
+        self.origin.lock().was_copied()
     }
 
     /// Schedules the record that the directory is an original, and returns without waiting.
     pub fn mark_original(&self) {
-        let dir = self.dir.clone();
+        let origin = Arc::clone(&self.origin);
         self.files.run_later(move || {
-            if let Err(why) = origin::renew(&dir) {
-                tracing::warn!(dir = %dir.display(), %why, "cannot write the file `origin`");
+            if let Err(why) = origin.lock().renew() {
+                tracing::warn!(%why, "cannot write the file `origin`");
             }
         });
+    }
+
+    /// Returns the function that writes the files `origin` and `notes` anew if they are damaged.
+    pub(crate) fn repairer(&self) -> Repair {
+        let (origin, slots) = (Arc::clone(&self.origin), Arc::clone(&self.slots));
+        Box::new(move || {
+            origin.lock().maybe_repair()?;
+            slots.lock().maybe_repair()
+        })
     }
 
     /// Reads the content of the file; empty if nothing can be read. After a power cut it may not be the newest version.
@@ -100,13 +111,15 @@ struct Slots {
     /// How often the `current` slot was written since its last sync.
     writes: u32,
     has_failed: bool,
+    /// The content of the `current` slot; `None` if none was read or written.
+    newest: Option<Vec<u8>>,
 }
 
 impl Slots {
     fn new(path: PathBuf) -> Self {
         // Start `writes` at its limit, so that the first write syncs: the slot that was read at the start may not be
         // synced yet.
-        Self { path, file: None, generation: 0, current: 0, writes: WRITES_PER_SYNC, has_failed: false }
+        Self { path, file: None, generation: 0, current: 0, writes: WRITES_PER_SYNC, has_failed: false, newest: None }
     }
 
     fn read(&mut self) -> Vec<u8> {
@@ -122,7 +135,21 @@ impl Slots {
             return Vec::new();
         };
         (self.generation, self.current) = (generation, index);
-        newest.to_vec()
+        self.newest.insert(newest.to_vec()).clone()
+    }
+
+    fn maybe_repair(&mut self) -> std::io::Result<()> {
+        let Some(newest) = self.newest.clone().filter(|_| !self.has_failed) else { return Ok(()) };
+        let expected = encode(self.generation, &newest);
+        let mut found = vec![0; expected.len()];
+        match File::open(&self.path).and_then(|file| file.read_exact_at(&mut found, self.current * SLOT_BYTES as u64)) {
+            Ok(()) if found == expected => return Ok(()),
+            Err(error) if files::lacks_descriptors(&error) => return Ok(()),
+            _ => (),
+        }
+        files::repair(&self.path, &expected)?;
+        (self.file, self.current, self.writes) = (None, 0, WRITES_PER_SYNC);
+        Ok(())
     }
 
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<()> {
@@ -143,6 +170,7 @@ impl Slots {
         file.write_all_at(&encode(self.generation + 1, bytes), self.current * SLOT_BYTES as u64)?;
         self.generation += 1;
         self.writes += 1;
+        self.newest = Some(bytes.to_vec());
         Ok(())
     }
 }

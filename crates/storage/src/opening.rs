@@ -58,7 +58,7 @@ fn open_parts(options: &Options, is_copy: bool) -> Result<(Identity, DirectoryCo
         _ => None,
     };
     let boot = if options.withhold.is_some() { None } else { files::boot_id() };
-    let is_original = !is_copy && !crate::origin::was_copied(dir);
+    let is_original = !is_copy && !crate::origin::Origin::of(dir).was_copied();
     let was_killed = is_original && marks.as_ref().is_some_and(|marks| marks.is_of_killed_process(boot));
     let recovered = Recovered::open(options, is_new, was_killed)?;
     let mut marks = match (is_new, marks) {

@@ -29,7 +29,7 @@ use crate::notes::Notes;
 use crate::opening::{DirectoryComponents, DirectoryLock};
 use crate::queue::{Queue, Work};
 use crate::reserve::{FreeSpace, Reserve};
-use crate::watchdog::{self, DiskHealth, Watchdog};
+use crate::watchdog::{self, DiskHealth, Repair, Watchdog};
 use crate::writer::log_thread::LogThread;
 use crate::writer::{Shared, Writer};
 use crate::{Error, files, scan, snapshot};
@@ -90,6 +90,7 @@ struct Inner {
     reserve: Arc<Reserve>,
     log_thread: Mutex<Option<JoinHandle<()>>>,
     verifier: Arc<SledVerifier>,
+    notes: Notes,
 }
 
 impl Store {
@@ -122,7 +123,9 @@ impl Store {
         })?;
         let log_thread = Mutex::new(Some(log_thread));
         let verifier = SledVerifier::new(Arc::clone(&shared), raft.clone(), Arc::clone(&reserve));
+        let notes = Notes::new(snapshots.parent().expect("it lies in the data directory"), files.clone());
         Ok(Self(Arc::new(Inner {
+            notes,
             shared,
             log,
             identity,
@@ -140,7 +143,7 @@ impl Store {
 
     /// Returns a handle of the file `notes`, in which this node records what other nodes have acknowledged.
     pub fn notes(&self) -> Notes {
-        Notes::new(self.dir(), self.0.files.clone())
+        self.0.notes.clone()
     }
 
     fn dir(&self) -> &Path {
@@ -148,12 +151,13 @@ impl Store {
     }
 
     /// Starts the thread that checks the disk and the place of the files until the store closes; see
-    /// [`LogStore::fault`].
+    /// [`LogStore::fault`]. `repair_others` writes the caller's own files in the directory anew if they are damaged.
     ///
     /// # Errors
     /// If a file cannot be opened, or the thread cannot be started.
-    pub fn start_watchdog(&self) -> io::Result<()> {
-        let watchdog = Watchdog::new(self.dir(), self.0.identity.clone())?;
+    pub fn start_watchdog(&self, repair_others: impl Fn() -> io::Result<()> + Send + Sync + 'static) -> io::Result<()> {
+        let repairs: Vec<Repair> = vec![self.0.notes.repairer(), Box::new(repair_others)];
+        let watchdog = Watchdog::new(self.dir(), self.0.identity.clone(), repairs)?;
         // The thread must not keep the store open, because it may hang.
         let (is_open, shared) = (Arc::downgrade(&self.0), Arc::clone(&self.0.shared));
         let (mut file_watch, verifier) = (FileWatch::new(self.dir()), Arc::clone(&self.0.verifier));

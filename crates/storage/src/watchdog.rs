@@ -15,7 +15,7 @@ use rustix::io::Errno;
 
 use crate::journal::is_segment;
 use crate::reserve::now;
-use crate::{Error, Identity, files};
+use crate::{Error, Identity, copies, files};
 
 /// The pause between two checks.
 pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(2);
@@ -116,6 +116,9 @@ impl DiskHealth {
     }
 }
 
+/// Writes a file anew if it is damaged.
+pub(crate) type Repair = Box<dyn Fn() -> io::Result<()> + Send + Sync>;
+
 /// Checks one data directory.
 pub(crate) struct Watchdog {
     dir: PathBuf,
@@ -124,14 +127,15 @@ pub(crate) struct Watchdog {
     identity: Identity,
     /// The content of [`SLED_SETTINGS`], which never changes. Locked during a repair.
     sled_settings: Mutex<Vec<u8>>,
+    repairs: Vec<Repair>,
 }
 
 impl Watchdog {
-    pub(crate) fn new(dir: &Path, identity: Identity) -> io::Result<Self> {
+    pub(crate) fn new(dir: &Path, identity: Identity, repairs: Vec<Repair>) -> io::Result<Self> {
         let dir = std::path::absolute(dir)?;
         let pinned = PINNED.iter().map(|name| dir.join(name)).map(|path| Ok((path.clone(), File::open(path)?)));
         let sled_settings = Mutex::new(fs::read(dir.join(SLED_SETTINGS))?);
-        Ok(Self { pinned: pinned.collect::<io::Result<_>>()?, identity, sled_settings, dir })
+        Ok(Self { pinned: pinned.collect::<io::Result<_>>()?, identity, sled_settings, repairs, dir })
     }
 
     /// Checks the directory once, and records the result. Blocks for as long as the disk hangs.
@@ -177,7 +181,7 @@ impl Watchdog {
         replaced.or_else(|| required.find(|path| fs::metadata(path).is_err_and(|error| is_gone(&error))))
     }
 
-    /// Writes the files `node` and `raft/conf` anew if they are damaged.
+    /// Writes the small files anew if they are damaged.
     pub(crate) fn repair_small_files(&self) -> io::Result<()> {
         let repair = || {
             let path = self.dir.join(SLED_SETTINGS);
@@ -185,7 +189,9 @@ impl Watchdog {
             if files::read_if_present(&path)?.as_ref() != Some(&sled_settings) {
                 files::repair(&path, &sled_settings)?;
             }
-            self.identity.maybe_repair()
+            self.identity.maybe_repair()?;
+            copies::maybe_repair_location(&self.dir)?;
+            self.repairs.iter().try_for_each(|repair| repair()).map_err(|source| Error::from_io(&self.dir, source))
         };
         match repair() {
             Err(Error::Io { source, .. }) if files::lacks_descriptors(&source) => Ok(()),
@@ -268,7 +274,8 @@ mod tests {
     fn each_needed_file_is_missed_until_it_is_back() {
         let dir = TestDir::new();
         let opened = crate::open(&crate::Options::new(dir.data())).unwrap();
-        let (watchdog, health) = (Watchdog::new(&dir.data(), opened.identity).unwrap(), DiskHealth::default());
+        let (watchdog, health) =
+            (Watchdog::new(&dir.data(), opened.identity, Vec::new()).unwrap(), DiskHealth::default());
         let fault = || {
             watchdog.check(&health);
             health.fault(false)
@@ -289,7 +296,7 @@ mod tests {
     fn each_file_that_a_start_could_not_open_is_named() {
         let dir = TestDir::new();
         let opened = crate::open(&crate::Options::new(dir.data())).unwrap();
-        let watchdog = Watchdog::new(&dir.data(), opened.identity).unwrap();
+        let watchdog = Watchdog::new(&dir.data(), opened.identity, Vec::new()).unwrap();
         // Permissions then apply to this thread even if it is root's.
         let held = rustix::thread::capabilities(None).unwrap();
         let effective = rustix::thread::CapabilitySet::empty();

@@ -56,6 +56,35 @@ fn damaged_and_deleted_files_are_written_anew() {
 }
 
 #[test]
+fn the_small_files_of_a_start_are_written_anew() {
+    let (trio, admin) = trio();
+    let leader = &trio.nodes[trio.leader()];
+    assert_eq!(leader.client().run("ACL SETUSER app on >pw"), Value::ok());
+    let files = [
+        ("origin", "cairn-origin"),
+        ("place", "cairn-place"),
+        ("notes", "CAIRNOTE"),
+        ("saved-users", "# Cairn users"),
+        ("configured-users", "# Cairn configured users"),
+        ("configured-settings", "# Cairn configured settings"),
+    ];
+    let is_sound = |(name, head): (&str, &str)| {
+        let content = fs::read(data(leader).join(name)).unwrap_or_default();
+        content.windows(head.len()).any(|bytes| bytes == head.as_bytes())
+    };
+    wait_for("all files", || files.into_iter().all(is_sound).then_some(()));
+    for (name, _) in files {
+        fs::write(data(leader).join(name), "overwritten").unwrap();
+    }
+    admin.says("check", 0, "all copies are equal");
+    files.into_iter().for_each(|file| assert!(is_sound(file), "{file:?}"));
+    for (name, _) in files {
+        fs::remove_file(data(leader).join(name)).unwrap();
+    }
+    wait_for("all files again", || files.into_iter().all(is_sound).then_some(()));
+}
+
+#[test]
 fn truncated_files_are_noticed_without_a_check() {
     let (mut server, admin) = alone("");
     let (mut client, dir, mut count) = (server.client(), data(&server), 0);

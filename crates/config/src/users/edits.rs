@@ -103,7 +103,7 @@ impl Config {
     /// At a start: lets the edited users take precedence over the shared ones, until [`Self::drop_user_edits`].
     pub fn use_user_edits(&self) {
         let settings = self.current();
-        let text = records::read(&self.record_path()).unwrap_or_default();
+        let text = self.shared.records.read(&self.record_path()).unwrap_or_default();
         let lines = lines_of(&settings);
         let previous = Record::decode(&text).unwrap_or_else(|| Record::new(lines.clone()));
         let saved = self.shared.users.present.read().saved.clone();
@@ -279,9 +279,7 @@ impl Config {
 
     fn write_record(&self, recorder: &Recorder) {
         let (path, text) = (self.record_path(), recorder.encode());
-        if records::read(&path).is_none_or(|written| written != text)
-            && let Err(why) = records::write(&path, &text)
-        {
+        if let Err(why) = self.shared.records.write(&path, &text) {
             tracing::warn!("{} is outdated, so the next start may undo changes of users: {why}", path.display());
         }
     }
