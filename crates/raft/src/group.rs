@@ -128,7 +128,7 @@ impl Group {
         let owner_type = machine.owner_type();
         let owners = Arc::new(Owners::new());
         let progress = Arc::new(Progress::new(config.snapshot_log_bytes, config.long_log_bytes_max));
-        let state = StateMachineAdapter::new(machine, snapshots.clone(), owners.clone(), progress.clone());
+        let state = StateMachineAdapter::new(machine, log.clone(), snapshots.clone(), owners.clone(), progress.clone());
         let network = Network::new(transport.clone(), log.state().clone(), &config);
         let commits = network.commits.clone();
         let withholds_snapshot = network.withholds_snapshot.clone();
@@ -136,6 +136,7 @@ impl Group {
         let raft_config = Arc::new(config.to_raft(!voted && config.catch_up_to.is_none())?);
         let log_state = log.state().clone();
         let raft = Raft::build(me.0, raft_config, network, log, state).await.map_err(|fatal| not_opened(&fatal))?;
+        log_state.record_opened();
         let (may_vote, lease) = (watch::Sender::new(!voted), Arc::new(Lease::default()));
         let (status, status_seen) = watch::channel(Status::default());
         let inner = Inner {

@@ -34,6 +34,8 @@ pub(crate) struct Body(pub(crate) Bytes);
 pub(crate) struct Entry {
     pub(crate) id: RaftLogId,
     pub(crate) body: Body,
+    /// The body is left out, and is still in the store; see `Log::try_get_log_entries`.
+    pub(crate) is_stub: bool,
 }
 
 impl Entry {
@@ -44,11 +46,19 @@ impl Entry {
         if body.is_membership() && body.decode_membership().is_none() {
             return None;
         }
-        Some(Self { id, body })
+        Some(Self::new(id, body))
     }
 
     pub(crate) fn from_stored(stored: StoredEntry) -> Option<Self> {
         Self::checked(raft_log_id(stored.id), stored.bytes)
+    }
+
+    /// Leaves out the payload of a proposal that is longer than `bytes_max`.
+    pub(crate) fn stub_if_longer(self, bytes_max: usize) -> Self {
+        match self.body.0.len() > bytes_max && !self.is_membership() {
+            true => Self { id: self.id, body: Body::blank(), is_stub: true },
+            false => self,
+        }
     }
 
     pub(crate) fn to_stored(&self) -> StoredEntry {
@@ -70,6 +80,7 @@ impl Entry {
 
     /// Returns the proposed payload; `None` for Raft's internal entries (blank, membership).
     pub(crate) fn into_payload(self) -> Option<Bytes> {
+        assert!(!self.is_stub, "entry {} is applied without its payload", self.id);
         let raft = self.body.0.is_empty() || self.body.is_membership();
         (!raft).then_some(self.body.0)
     }
@@ -118,7 +129,7 @@ impl RaftEntry for Entry {
     type Payload = Body;
 
     fn new(id: RaftLogId, body: Body) -> Self {
-        Self { id, body }
+        Self { id, body, is_stub: false }
     }
 
     fn log_id_parts(&self) -> (&CommittedLeaderId, u64) {

@@ -36,6 +36,8 @@ pub const COMMITTED_ENTRIES_LOST: &str =
 
 /// The most bytes that one read for a follower returns; a single larger entry is still returned.
 const READ_BYTES_MAX: usize = 1 << 20;
+/// While the group opens, longer entries are read as stubs.
+const OPENING_ENTRY_BYTES_MAX: usize = 128 << 10;
 /// The pause between two reads of a damaged entry.
 const DAMAGE_PAUSE: Duration = Duration::from_millis(200);
 
@@ -45,6 +47,8 @@ pub(crate) struct LogState {
     /// The sequence number of the newest durable append.
     durable: AtomicU64,
     failed: AtomicBool,
+    /// True until openraft has replayed the log. No entry is sent to a peer before that.
+    is_opening: AtomicBool,
     /// The index of an entry that a follower needs, and that could not be read; `u64::MAX` if there is none.
     unreadable_index: AtomicU64,
     changed: Notify,
@@ -84,9 +88,15 @@ impl LogState {
             }),
             durable: AtomicU64::new(0),
             failed: AtomicBool::new(false),
+            is_opening: AtomicBool::new(true),
             unreadable_index: AtomicU64::new(u64::MAX),
             changed: Notify::new(),
         }
+    }
+
+    /// Records that openraft has replayed the log.
+    pub(crate) fn record_opened(&self) {
+        self.is_opening.store(false, Ordering::Relaxed);
     }
 
     /// The first log index that is cached in memory. A purge after a snapshot stops before this index, so that
@@ -354,6 +364,13 @@ impl Log {
         self.store.submit(self.group, change, Box::new(done));
     }
 
+    /// Returns the whole entry for a stub.
+    pub(crate) async fn complete(&self, stub: &Entry) -> io::Result<Entry> {
+        let index = stub.id.index();
+        let found = self.read(index, index + 1, READ_BYTES_MAX).await?.pop();
+        found.filter(|entry| entry.id == stub.id).ok_or_else(|| damaged(self.group, "an entry is missing"))
+    }
+
     /// Reads the entries `from..to`, at most `bytes_max` but at least one if there is one.
     async fn read(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let tail_first = {
@@ -396,11 +413,15 @@ fn bounds(range: &impl RangeBounds<u64>, last: Option<LogId>) -> (u64, u64) {
 }
 
 impl RaftLogReader<Types> for Log {
+    /// While the group opens, openraft reads 64 entries at once whatever their size, to find the membership and to replay
+    /// them. That could exceed the memory, so it gets stubs for long entries, which `state.rs` completes one by one.
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: R,
     ) -> io::Result<Vec<Entry>> {
         let (mut from, to) = bounds(&range, self.state.last());
+        let is_opening = self.state.is_opening.load(Ordering::Relaxed);
+        let entry_bytes_max = if is_opening { OPENING_ENTRY_BYTES_MAX } else { usize::MAX };
         let mut entries = Vec::new();
         while from < to {
             let more = self.read(from, to, READ_BYTES_MAX).await?;
@@ -408,7 +429,7 @@ impl RaftLogReader<Types> for Log {
                 break;
             }
             from += more.len() as u64;
-            entries.extend(more);
+            entries.extend(more.into_iter().map(|entry| entry.stub_if_longer(entry_bytes_max)));
         }
         Ok(entries)
     }

@@ -14,6 +14,7 @@ use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapsh
 use openraft::{Instant, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 
+use crate::bindings::log::Log;
 use crate::bindings::responder::{DynOwner, Owners};
 use crate::bindings::runtime::LocalInstant;
 use crate::bindings::snapshot::{SnapshotData, Snapshots};
@@ -37,6 +38,7 @@ pub(crate) struct StateMachineAdapter {
     /// openraft requires `Sync`, but a state machine is only `Send`. The lock is never taken, because the code uses
     /// `get_mut`.
     machine: Mutex<DynStateMachine>,
+    log: Log,
     snapshots: Snapshots,
     owners: Arc<Owners>,
     progress: Arc<Progress>,
@@ -51,12 +53,14 @@ pub(crate) struct StateMachineAdapter {
 impl StateMachineAdapter {
     pub(crate) fn new(
         machine: DynStateMachine,
+        log: Log,
         snapshots: Snapshots,
         owners: Arc<Owners>,
         progress: Arc<Progress>,
     ) -> Self {
         Self {
             machine: Mutex::new(machine),
+            log,
             snapshots,
             owners,
             progress,
@@ -96,7 +100,10 @@ impl StateMachineAdapter {
         let mut batch =
             Batch { entries: Vec::new(), responders: Vec::new(), membership: None, last: next.0.id, bytes: 0 };
         loop {
-            let (entry, responder) = next;
+            let (mut entry, responder) = next;
+            if entry.is_stub {
+                entry = Box::pin(self.log.complete(&entry)).await?;
+            }
             batch.responders.extend(responder);
             batch.last = entry.id;
             batch.bytes += entry.weight_bytes();

@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
+use openraft::RaftLogReader as _;
 use tokio::time;
 
 use super::cluster::{Cluster, simulate};
 use super::state_machine::Outcome;
 use crate::Rejection;
+use crate::bindings::entry::Entry;
+use crate::bindings::log::Log;
+use crate::erased::DynLogStore;
 
 #[test]
 fn proposals_are_applied_everywhere_in_the_order_of_the_calls() {
@@ -24,6 +28,28 @@ fn proposals_are_applied_everywhere_in_the_order_of_the_calls() {
             let [Outcome::Committed(committed), Outcome::Applied(applied)] = heard[..] else { panic!("{heard:?}") };
             assert_eq!(committed, applied);
         }
+    });
+}
+
+#[test]
+fn a_start_replays_long_entries_without_holding_them_all() {
+    simulate(async {
+        let mut cluster = Cluster::formed(1, 2).await;
+        let term = cluster.status(cluster.leader().await).term;
+        for length in [200_000, 10].repeat(8) {
+            cluster.propose_in(0, term, &vec![7; length]);
+        }
+        let last = cluster.write().await;
+        cluster.replicated(last).await;
+        let (applied, group) = (cluster.entries(0), cluster.group(0).id());
+        cluster.crash(0).await;
+
+        let store = DynLogStore::new(cluster.replicas[0].store.clone());
+        let read = Log::open(store, group, 0).await.unwrap().try_get_log_entries(..).await.unwrap();
+        assert!(read.len() > 16 && read.iter().map(Entry::weight_bytes).sum::<usize>() < 200_000);
+        cluster.start(0).await;
+        cluster.replicated(last).await;
+        assert!(cluster.entries(0) == applied);
     });
 }
 

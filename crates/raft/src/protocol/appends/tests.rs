@@ -23,7 +23,11 @@ fn id(index: u64) -> RaftLogId {
 
 /// A request of openraft with the entries after `previous` up to `last`.
 fn request(previous: u64, last: u64) -> Request {
-    let entries = (previous + 1..=last).map(|index| Entry { id: id(index), body: Body(Bytes::from_static(b"x")) });
+    let entries = (previous + 1..=last).map(|index| Entry {
+        id: id(index),
+        body: Body(Bytes::from_static(b"x")),
+        is_stub: false,
+    });
     let leader_commit = Some(id(previous));
     let vote = crate::bindings::types::RaftVote::new_committed(1, 1);
     AppendEntriesRequest { vote, prev_log_id: Some(id(previous)), entries: entries.collect(), leader_commit }
