@@ -270,7 +270,7 @@ fn certificates_with_faults_are_refused() {
 
 #[test]
 #[ignore = "needs OpenSSL"]
-fn the_status_reports_a_reload_with_the_wrong_authority() {
+fn the_status_reports_a_reload_with_the_wrong_authority_or_an_expired_certificate() {
     let (authority, other) = (Authority::new(), Authority::new());
     let ports = [(); 3].map(|()| free_port());
     let [certificate, key, ca] = ["server.crt", "server.key", "ca.crt"].map(|file| authority.path(file));
@@ -293,6 +293,17 @@ fn the_status_reports_a_reload_with_the_wrong_authority() {
     trust(&other);
     admin.await_status(5, "none of its CAs has signed its certificate");
     trust(&authority);
+    admin.await_well();
+
+    // The nodes keep their certificate, but a restart would load the expired one.
+    let valid = fs::read(&certificate).unwrap();
+    authority.openssl(&["req", "-new", "-key", "server.key", "-subj", "/CN=server", "-out", "old.csr"]);
+    authority.openssl(&[
+        "x509", "-req", "-in", "old.csr", "-CA", "ca.crt", "-CAkey", "ca.key", "-days", "-1", "-out", "old.crt",
+    ]);
+    fs::rename(authority.path("old.crt"), &certificate).unwrap();
+    wait_for("the problem", || admin.run("status").1.contains("are not valid today").then_some(()));
+    fs::write(&certificate, valid).unwrap();
     admin.await_well();
 }
 

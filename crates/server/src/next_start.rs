@@ -113,6 +113,7 @@ fn compare(config: &Config, next: &Settings) -> anyhow::Result<()> {
     }
     if next.tls != now.tls {
         tls::check_files(next)?;
+        tls::check_dates(next)?;
     }
     Ok(())
 }

@@ -171,10 +171,16 @@ impl Tls {
             && self.material().is_some_and(|material| !material.trusts_itself)
     }
 
+    /// Whether a certificate in use is not valid yet. An expired one has an INFO field of its own.
+    fn is_not_valid_yet(&self) -> bool {
+        let material = self.material().filter(|_| self.shared.config.current().needs_certificate().is_some());
+        material.is_some_and(|it| it.for_servers.iter().chain([&it.own]).any(|own| now() < own.not_before))
+    }
+
     /// The value of [`node::TLS_FILES_STATUS`].
     fn files_status(&self) -> &'static str {
         match () {
-            () if self.shared.has_bad_files.load(Ordering::Relaxed) => "err",
+            () if self.shared.has_bad_files.load(Ordering::Relaxed) || self.is_not_valid_yet() => "err",
             () if self.has_lost_trust() => "untrusted",
             () => "ok",
         }
@@ -249,12 +255,8 @@ impl Tls {
     /// Loads the certificates again. `cause` says why, for the log.
     pub(crate) fn reload(&self, cause: &str) {
         let settings = self.shared.config.current();
-        let loaded = load(&settings);
+        let loaded = load_if_current(&settings);
         self.shared.has_bad_files.store(loaded.is_err() && settings.needs_certificate().is_some(), Ordering::Relaxed);
-        let loaded = loaded.and_then(|material| {
-            material.as_ref().map_or(Ok(()), |material| material.check_dates(&settings, now()))?;
-            Ok(material)
-        });
         match loaded {
             Ok(None) => {}
             Ok(Some(material)) => {
@@ -340,6 +342,13 @@ fn load(settings: &Settings) -> Result<Option<Arc<TlsMaterial>>, Refusal> {
     TlsMaterial::load(settings).map(|material| Some(Arc::new(material)))
 }
 
+/// Like [`load`], but refuses a certificate that has expired or is not valid yet.
+fn load_if_current(settings: &Settings) -> Result<Option<Arc<TlsMaterial>>, Refusal> {
+    let material = load(settings)?;
+    material.iter().try_for_each(|material| material.check_dates(settings, now()))?;
+    Ok(material)
+}
+
 /// Opens the listening sockets of `tls-port`; none if it is 0.
 fn open_port(settings: &Settings) -> anyhow::Result<Vec<TcpListener>> {
     match settings.tls_port {
@@ -381,5 +390,13 @@ pub(crate) fn check_files(settings: &Settings) -> anyhow::Result<Vec<String>> {
             None => Ok(material.warnings.clone()),
         },
         _ => Ok(Vec::new()),
+    }
+}
+
+/// Fails if a start needs a certificate, and clients or peers would refuse it for its dates.
+pub(crate) fn check_dates(settings: &Settings) -> anyhow::Result<()> {
+    match load_if_current(settings) {
+        Err((directive, why)) if settings.needs_certificate().is_some() => Err(anyhow!("{directive} {why}")),
+        _ => Ok(()),
     }
 }

@@ -208,7 +208,10 @@ fn long_script(node: &Service, scripts: &RunningScripts) -> Option<(u64, &'stati
 fn of_tls_files(node: &Service) -> Option<Problem> {
     let (_, status) = (node.process.certificates)().into_iter().find(|(name, _)| *name == TLS_FILES_STATUS)?;
     let (text, advice) = match status.as_str() {
-        "err" => ("could not start again, because its TLS files do not load", "repair the file that its log names"),
+        "err" => (
+            "could not start again, because its TLS files do not load or are not valid today",
+            "repair the file that its log names",
+        ),
         "untrusted" if !node.control.stands_alone() => (
             "could not reconnect to other nodes, because none of its CAs has signed its certificate, or that is revoked",
             "correct tls-ca-cert-file or tls-cert-file there",

@@ -28,7 +28,7 @@ impl Tls {
     pub(crate) async fn maintain(&self) {
         let scan = || files(&self.shared.config.current().tls);
         let mut seen = scan();
-        // The file versions that were last loaded. Invalid files are not retried until one changes.
+        // The file versions that were last loaded. Invalid files are reported once.
         let mut tried = seen.clone();
         let mut warned_ns = None;
         loop {
@@ -49,7 +49,12 @@ impl Tls {
             if is_loaded {
                 tried.clone_from(&seen);
             }
-            if is_complete && !is_loaded && seen != tried {
+            // A certificate may become valid without a change of its file.
+            let has_become_valid = || {
+                self.shared.has_bad_files.load(Ordering::Relaxed)
+                    && super::load_if_current(&self.shared.config.current()).is_ok()
+            };
+            if is_complete && !is_loaded && (seen != tried || has_become_valid()) {
                 tried.clone_from(&seen);
                 self.reload("a certificate file has changed");
                 warned_ns = None;

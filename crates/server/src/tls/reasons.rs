@@ -66,7 +66,9 @@ fn reason(error: &Error) -> String {
         }
         Error::AlertReceived(alert) => match alert {
             AlertDescription::UnknownCA => "the other side does not know the authority that has signed tls-cert-file",
-            AlertDescription::CertificateExpired => "to the other side, the certificate in tls-cert-file has expired",
+            AlertDescription::CertificateExpired => {
+                "to the other side, the certificate in tls-cert-file has expired or is not valid yet"
+            }
             AlertDescription::CertificateRequired => "the other side wants a certificate",
             AlertDescription::ProtocolVersion => "the two sides have no version of TLS in common",
             AlertDescription::HandshakeFailure => "the two sides have no cipher in common",
