@@ -168,7 +168,9 @@ impl Disk {
 
     /// See [`Journal::replace_lost_segments`].
     pub(crate) fn replace_lost_segments(&mut self) -> Option<Error> {
-        self.journal.replace_lost_segments().inspect(|_| self.request_turn())
+        let damage = self.journal.replace_lost_segments();
+        self.journal.set_foreign_files_aside();
+        damage.inspect(|_| self.request_turn())
     }
 
     fn append(&mut self, mut record: Record) -> io::Result<()> {

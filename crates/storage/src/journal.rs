@@ -25,7 +25,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, fallocate};
@@ -250,14 +250,16 @@ impl Journal {
         grown.map(|(segment, length)| self.resize(segment, length)).transpose().map(|done| done.is_some())
     }
 
-    /// Restores the length of each segment that another program has truncated or deleted, so that it can be reused.
+    /// Restores the length of each segment that another program has truncated, replaced or deleted, so that it can be reused.
     /// Returns the damage, if there is any: their records and payloads are lost.
     pub(crate) fn replace_lost_segments(&mut self) -> Option<Error> {
         let mut damage = None;
         for (segment, length) in self.segments.all() {
             let path = path_of(&self.dir, segment);
             let is_deleted = |error: io::Error| error.kind() == io::ErrorKind::NotFound;
-            if !fs::metadata(&path).map_or_else(is_deleted, |found| found.len() < length) {
+            if !fs::metadata(&path)
+                .map_or_else(is_deleted, |found| found.len() < length || self.is_replaced(segment, &found))
+            {
                 continue;
             }
             let mut replace = || {
@@ -269,9 +271,31 @@ impl Journal {
                 Ok::<_, io::Error>(files::sync_dir(&self.dir)?)
             };
             let failure = replace().err().map_or_else(String::new, |why| format!(", and cannot be replaced: {why}"));
-            damage = Some(Error::damaged(&path, format!("it was truncated or deleted{failure}")));
+            damage = Some(Error::damaged(&path, format!("it was truncated, replaced or deleted{failure}")));
         }
         damage
+    }
+
+    /// Whether the segment is being written, and its name leads to another file.
+    fn is_replaced(&self, segment: u32, named: &fs::Metadata) -> bool {
+        let open = self.current.as_ref().filter(|(current, _)| *current == segment);
+        open.and_then(|(_, file)| file.metadata().ok()).is_some_and(|open| open.ino() != named.ino())
+    }
+
+    /// Renames the files that have the name of a segment, but that another program has put here. A start would take
+    /// them for a part of the journal.
+    pub(crate) fn set_foreign_files_aside(&self) {
+        let own: Vec<u32> = self.segments.all().map(|(segment, _)| segment).collect();
+        // `replace_lost_segments` handles a folder without its permanent segments.
+        for (segment, _) in list(&self.dir).into_iter().flatten().filter(|(segment, _)| !own.contains(segment)) {
+            let path = path_of(&self.dir, segment);
+            match fs::rename(&path, path.with_extension("foreign")) {
+                Ok(()) => tracing::warn!("{} is not this node's file, and now ends in .foreign", path.display()),
+                Err(why) => {
+                    tracing::error!("{} is not this node's file: remove it before a restart: {why}", path.display())
+                }
+            }
+        }
     }
 
     /// Extends or truncates a reusable segment from `length` to the normal size.

@@ -26,7 +26,7 @@ pub(crate) enum Work {
     /// Writes the file `marks` anew, and continues the journal in another segment. Only a start reads them, so their
     /// damage would otherwise stay hidden.
     Refresh,
-    /// Looks for segments of the journal that another program has truncated or deleted.
+    /// Looks for segments of the journal that another program has added, truncated, replaced or deleted.
     CheckSegments,
     /// Opens sled again if one of its own threads has found the disk full.
     CheckSled,

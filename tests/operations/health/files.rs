@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::PathBuf;
 
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
 
 use super::{alone, data, files_in, flip_bit, snapshot, trio};
@@ -82,6 +83,23 @@ fn the_small_files_of_a_start_are_written_anew() {
         fs::remove_file(data(leader).join(name)).unwrap();
     }
     wait_for("all files again", || files.into_iter().all(is_sound).then_some(()));
+}
+
+#[test]
+fn foreign_and_swapped_journal_files_are_noticed_without_a_check() {
+    let (mut server, admin) = alone("");
+    let (mut client, journal) = (server.client(), data(&server).join("journal"));
+    assert_eq!(client.run("SET early 1"), Value::ok());
+    fs::copy(journal.join("0"), journal.join("10")).unwrap();
+    wait_for("the renamed copy", || journal.join("10.foreign").exists().then_some(()));
+    let [first, second] = ["0", "1"].map(|name| journal.join(name));
+    renameat_with(CWD, first, CWD, second, RenameFlags::EXCHANGE).unwrap();
+    wait_for("the report", || server.process().output().contains("replaced or deleted").then_some(()));
+    admin.await_well();
+    assert_eq!(client.run("SET late 1"), Value::ok());
+    server.kill();
+    server.restart();
+    assert_eq!(server.client().run("EXISTS early late"), Value::Integer(2));
 }
 
 #[test]

@@ -101,7 +101,22 @@ fn heads(dir: &Path) -> Result<Vec<Head>, Error> {
         heads.extend((number > 0).then_some(Head { path, generation, number }));
     }
     heads.sort_by_key(|head| head.generation);
-    Ok(heads)
+    without_copies(heads)
+}
+
+/// Keeps one segment of each generation: the one with the most records. Any other is an older copy that another program
+/// has put there, and would hide the records that were written since.
+fn without_copies(heads: Vec<Head>) -> Result<Vec<Head>, Error> {
+    let record_count = |head: &Head| Turn::read(head.path.clone()).map(|turn| turn.records.len());
+    let mut kept: Vec<Head> = Vec::with_capacity(heads.len());
+    for head in heads {
+        match kept.last_mut().filter(|last| (last.generation, last.number) == (head.generation, head.number)) {
+            Some(last) if record_count(&head)? > record_count(last)? => *last = head,
+            Some(_) => (),
+            None => kept.push(head),
+        }
+    }
+    Ok(kept)
 }
 
 /// Removes segments from the end of `heads` until one has a valid record, and returns that one.

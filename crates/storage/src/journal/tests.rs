@@ -176,3 +176,16 @@ fn a_start_allocates_the_blocks_of_a_sparse_copy() {
     Journal::begin(&dir.data(), FILE_BYTES, (0, 2), Pins::default()).unwrap();
     assert!(sparse.metadata().unwrap().blocks() * 512 >= FILE_BYTES);
 }
+
+#[test]
+fn an_older_copy_of_a_segment_hides_no_record() {
+    for name in ["1", "10"] {
+        let (dir, mut journal) = filled(3, 10, 1);
+        let older = fs::read(path_of(&dir.data(), current(&journal))).unwrap();
+        append(&mut journal, 4..7, 10);
+        fs::write(dir.data().join(name), older).unwrap();
+        for held in [0, 2] {
+            assert_eq!(replayed(&dir, held, 1).unwrap(), Vec::from_iter(held + 1..7), "{name}");
+        }
+    }
+}

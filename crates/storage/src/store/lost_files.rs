@@ -27,6 +27,8 @@ const SLED_HEADER_BYTES: usize = 20;
 pub(super) struct FileWatch {
     dir: PathBuf,
     lengths: BTreeMap<PathBuf, u64>,
+    /// The name and the inode of each file in the journal's folder.
+    segments: BTreeMap<PathBuf, u64>,
     sled: Option<SledSigns>,
     /// The previous check saw another program write sled's files. It may not have finished, so verify them once more.
     was_sled_touched: bool,
@@ -72,6 +74,7 @@ impl FileWatch {
         Self {
             dir: dir.to_path_buf(),
             lengths: journal_and_marks(dir),
+            segments: BTreeMap::new(),
             sled: SledSigns::read(dir),
             was_sled_touched: false,
         }
@@ -80,8 +83,9 @@ impl FileWatch {
     pub(super) fn check(&mut self, shared: &Shared, verifier: &Arc<SledVerifier>) {
         let before = std::mem::replace(&mut self.lengths, journal_and_marks(&self.dir));
         let has_shrunk = |path: &PathBuf| self.lengths.get(path) < before.get(path);
-        // The log thread shrinks and removes segments too, so only that thread can tell damage.
-        if before.keys().any(|path| is_segment(path) && has_shrunk(path)) {
+        let segments_before = std::mem::replace(&mut self.segments, journal_inodes(&self.dir));
+        // The log thread adds, shrinks and removes segments too, so only that thread can tell damage.
+        if self.segments != segments_before || before.keys().any(|path| is_segment(path) && has_shrunk(path)) {
             let _stopping = shared.queue.push(Work::CheckSegments);
         }
         if has_shrunk(&self.dir.join("marks")) {
@@ -132,6 +136,11 @@ impl FileWatch {
 fn journal_and_marks(dir: &Path) -> BTreeMap<PathBuf, u64> {
     let segments = fs::read_dir(dir.join("journal")).into_iter().flatten().flatten().map(|entry| entry.path());
     segments.chain([dir.join("marks")]).filter_map(with_length).collect()
+}
+
+fn journal_inodes(dir: &Path) -> BTreeMap<PathBuf, u64> {
+    let files = fs::read_dir(dir.join("journal")).into_iter().flatten().flatten();
+    files.filter_map(|file| Some((file.path(), file.metadata().ok()?.ino()))).collect()
 }
 
 fn with_length(path: PathBuf) -> Option<(PathBuf, u64)> {
