@@ -2,11 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft::ReplicaId;
+use tokio::time::Instant;
 
 use crate::limits::flow_control::PaceMeter;
+
+/// The reconciler repeats a leader transfer many times a second.
+const TRANSFER_WARNING_EVERY: Duration = Duration::from_secs(10);
 
 /// The parts of a replica's health that its sealer, its indexer and its peers report.
 #[derive(Default)]
@@ -22,6 +27,8 @@ pub(crate) struct Health {
     pub(crate) has_failed_accept: AtomicBool,
     /// The node has failed to accept connections for seconds.
     pub(crate) refuses_connections: AtomicBool,
+    /// When a failed leader transfer was last logged.
+    transfer_warned: Mutex<Option<Instant>>,
     /// On a follower: the pace of its apply.
     pub(crate) pace: Mutex<PaceMeter>,
     /// On the leader: the last reports of the voters that have answered.
@@ -38,6 +45,16 @@ pub struct VoterReport {
 }
 
 impl Health {
+    /// Returns true at most once in [`TRANSFER_WARNING_EVERY`].
+    pub(crate) fn is_transfer_warning_due(&self) -> bool {
+        let mut warned = self.transfer_warned.lock();
+        let is_due = warned.is_none_or(|at| at.elapsed() >= TRANSFER_WARNING_EVERY);
+        if is_due {
+            *warned = Some(Instant::now());
+        }
+        is_due
+    }
+
     /// Records that the replica loads a snapshot, whose indexes it has to build.
     pub(crate) fn record_install(&self) {
         self.is_building.store(true, Relaxed);

@@ -274,7 +274,9 @@ impl Replica {
             return false;
         }
         let transferred = group.transfer_leader(successor).await;
-        if let Err(why) = &transferred {
+        if let Err(why) = &transferred
+            && self.shard.health.is_transfer_warning_due()
+        {
             tracing::warn!(%why, "leadership was not transferred");
         }
         transferred.is_ok()

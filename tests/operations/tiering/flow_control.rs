@@ -1,8 +1,10 @@
-//! A master slows its writes down to the pace of a replica that loads cold values.
+//! A master slows its writes down to the pace of a replica that loads cold values, but not to that of a broken one.
 
 use rustix::process::Signal;
 
-use super::number;
+use super::memory_cap::{LIMIT, fill_strings};
+use super::{number, spill_file};
+use crate::harness::server::UNDER_SMALL_RLIMIT;
 use crate::harness::trio::Trio;
 use crate::harness::{Value, wait_for};
 
@@ -44,4 +46,21 @@ fn a_replica_that_loads_a_value_for_each_write_sets_the_pace_unless_it_hangs() {
     write(100);
     wait_for("the end of flow control", || (!is_limited(&trio)).then_some(()));
     trio.nodes[slow].process().signal(Signal::CONT);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_that_cannot_spill_makes_no_write_fail() {
+    let mut trio = Trio::start(&LIMIT);
+    let leader = trio.leader();
+    let stuck = trio.others(leader)[0];
+    trio.nodes[stuck].kill();
+    trio.nodes[stuck].restart_as(UNDER_SMALL_RLIMIT);
+    trio.level();
+    std::fs::create_dir(spill_file(&trio.nodes[stuck])).unwrap();
+    // The data exceeds the replica's memory.
+    let keys = fill_strings(&mut trio.nodes[leader].client(), "k");
+    std::fs::remove_dir(spill_file(&trio.nodes[stuck])).unwrap();
+    let (mut reader, last) = (trio.nodes[stuck].client(), format!("GETRANGE {} -1 -1", keys[keys.len() - 1]));
+    wait_for("the replica", || (reader.run(&last) == Value::bulk("x")).then_some(()));
 }

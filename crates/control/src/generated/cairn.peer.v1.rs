@@ -176,7 +176,7 @@ pub struct Health {
     /// How much of its cold values one command may load, if not all of them would fit.
     #[prost(uint64, optional, tag = "5")]
     pub load_bytes_max: ::core::option::Option<u64>,
-    /// Only if the replica has cold values. The leader then asks ten times a second.
+    /// Only if the node spills values to its disk. The leader then asks ten times a second.
     #[prost(message, optional, tag = "6")]
     pub quota: ::core::option::Option<WriteQuota>,
 }

@@ -17,6 +17,9 @@ use crate::peer::request::{ConcurrentRequests, ask_each};
 /// Writes can use up this much headroom between two ordinary rounds.
 const TIGHT_BYTES: u64 = 256 << 20;
 
+/// So much of a follower's backlog always counts against its memory.
+const RESIDENT_BACKLOG_BYTES: u64 = 8 << 20;
+
 /// This node's answer to [`Request::Health`].
 pub(crate) fn answer(node: &ControlPlane, group: GroupId) -> Answer {
     let replica = node.replica_of(group).filter(|replica| replica.group().is_some_and(|open| open.id() == group));
@@ -24,10 +27,11 @@ pub(crate) fn answer(node: &ControlPlane, group: GroupId) -> Answer {
         if replica.shard.limits.headroom.local_free_bytes() < TIGHT_BYTES {
             node.resources.stats.memory.measure();
         }
+        let (limits, sets_limits) = (&replica.shard.limits, !replica.cannot_spill());
         Answer::Health {
-            capacity_bytes: replica.shard.limits.headroom.local_capacity_bytes(),
+            capacity_bytes: if sets_limits { limits.headroom.local_capacity_bytes() } else { u64::MAX },
             data_bytes: replica.shard.applied.data_bytes(),
-            load_bytes_max: replica.shard.limits.load_bytes_max_as_follower(),
+            load_bytes_max: limits.load_bytes_max_as_follower().filter(|_| sets_limits),
             quota: replica.write_quota(node.clock.monotonic_ns()),
             report: VoterReport {
                 is_fit: replica.is_fit_to_lead(),
@@ -49,7 +53,7 @@ pub(crate) fn free_memory(node: &ControlPlane) -> Answer {
 }
 
 /// Updates the headroom of all shards. Returns whether the next round is urgent: a shard with little headroom is
-/// taking writes, or a follower has cold values.
+/// taking writes, or a follower spills values.
 pub(crate) async fn poll(node: &ControlPlane, transport: &PeerTransport, timeout: Duration) -> bool {
     let replicas = node.replicas();
     let mut polls =
@@ -83,8 +87,10 @@ async fn poll_voters(node: &ControlPlane, replica: &Replica, transport: &PeerTra
     }));
     let has_quotas = record_quotas(replica, voters.iter().copied().zip(&answers), node.clock.monotonic_ns());
     let limits = voters.iter().zip(answers).filter_map(|(voter, answer)| match answer {
-        Some(Answer::Health { capacity_bytes, load_bytes_max, .. }) => {
-            Some((capacity_bytes, load_bytes_max.unwrap_or(u64::MAX)))
+        Some(Answer::Health { capacity_bytes, data_bytes, load_bytes_max, quota, .. }) => {
+            let leader_bytes = replica.shard.applied.data_bytes();
+            let spilled_bytes = quota.map_or(0, |_| spilled_backlog_bytes(capacity_bytes, data_bytes, leader_bytes));
+            Some((capacity_bytes.saturating_add(spilled_bytes), load_bytes_max.unwrap_or(u64::MAX)))
         }
         // The voter is only slow, and still gets entries.
         None if replica.hears(voter.replica) => {
@@ -96,6 +102,13 @@ async fn poll_voters(node: &ControlPlane, replica: &Replica, transport: &PeerTra
     headroom.record_followers(capacities.into_iter().min().unwrap_or(u64::MAX));
     headroom.record_follower_loads(loads.into_iter().min().unwrap_or(u64::MAX));
     has_quotas || headroom.free_bytes() < TIGHT_BYTES && !replica.shard.is_idle()
+}
+
+/// How much of the data that a follower with `maxmemory-resident` still has to apply is expected to go to its disk. The rest
+/// counts against its memory, but takes at most half of that. So a follower that only lags makes no write fail.
+fn spilled_backlog_bytes(capacity_bytes: u64, data_bytes: u64, leader_bytes: u64) -> u64 {
+    let free_bytes = capacity_bytes.saturating_sub(data_bytes);
+    leader_bytes.saturating_sub(data_bytes).saturating_sub(RESIDENT_BACKLOG_BYTES.max(free_bytes / 2))
 }
 
 /// Returns whether any voter has answered with a quota.

@@ -46,6 +46,10 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         let advice = "its log names the cause. Repair that, and the node tries again";
         found.push(problem("disk", "cannot write a snapshot".to_owned(), advice));
     }
+    if node.stats.tiering.is_stuck() && !node.control.is_loaded() {
+        let text = "cannot load its data, because it cannot write its cold values to the disk".to_owned();
+        found.push(problem("disk", text, "free space there; its log names the cause"));
+    }
     if damage(node).is_some() {
         let advice =
             "do not stop it: it writes the file anew from memory, and its log names the file. Then check the disk";

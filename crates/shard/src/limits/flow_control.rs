@@ -4,14 +4,14 @@
 //! that must load a value for each write is up to a thousand times slower, and after a failover nobody is served until
 //! it has caught up.
 //!
-//! The leader polls the voters that have cold values. Each measures its own apply ([`PaceMeter`]), and answers with a
+//! The leader polls the voters that spill values. Each measures its own apply ([`PaceMeter`]), and answers with a
 //! quota: how many bytes of entries the leader may propose until the next poll ([`FlowControl`]).
 //!
 //! | the follower | its quota |
 //! | --- | --- |
 //! | needs more than a second for its committed entries | half of what it has applied since the last poll |
 //! | has caught up in the last ten seconds | twice that, so the writes speed up step by step |
-//! | keeps up, stands still, or is silent | none: a broken follower must not stop the writes |
+//! | keeps up, stands still, is silent, or cannot write its disk | none: a broken follower must not stop the writes |
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ pub(crate) struct ApplyPosition {
 }
 
 /// How many bytes of entries a follower lets its leader propose until the next poll.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WriteQuota {
     /// `None` means any amount.
     pub bytes: Option<u64>,

@@ -54,17 +54,24 @@ impl Replica {
         self.shard.checks.is_fenced() || self.shard.checks.is_unconfirmed() && !self.leads()
     }
 
-    /// On a follower: how much its leader may write until it asks again; `None` if no value is cold.
+    /// Whether the replica would keep its data on a disk that it cannot write. It then falls behind and waits for that
+    /// disk, and must not limit its leader meanwhile.
+    pub fn cannot_spill(&self) -> bool {
+        self.shard.limits.residency.node.limit_bytes() > 0 && !self.can_write()
+    }
+
+    /// On a follower: how much its leader may write until it asks again; `None` if the node spills no values.
     pub fn write_quota(&self, now_ns: u64) -> Option<WriteQuota> {
         let (shard, group) = (&self.shard, self.group()?);
-        let quota = (shard.limits.headroom.cold_bytes() > 0 && !self.leads()).then(|| {
+        let sets_pace = shard.limits.headroom.cold_bytes() > 0 && !self.leads() && !self.cannot_spill();
+        let quota = sets_pace.then(|| {
             let mut position = shard.applied.progress.position();
             // A snapshot advances only the applied index.
             position.index = position.index.max(shard.applied.index());
             shard.health.pace.lock().sample(now_ns, position, group.commit_index())
         });
         shard.limits.residency.record_behind(quota.is_some_and(|quota| quota.bytes.is_some()));
-        quota
+        quota.or_else(|| (shard.limits.residency.node.limit_bytes() > 0).then(WriteQuota::default))
     }
 
     /// On the leader: records the reports of the voters that have answered.
