@@ -130,8 +130,7 @@ impl Group {
         let progress = Arc::new(Progress::new(config.snapshot_log_bytes, config.long_log_bytes_max));
         let state = StateMachineAdapter::new(machine, log.clone(), snapshots.clone(), owners.clone(), progress.clone());
         let network = Network::new(transport.clone(), log.state().clone(), &config);
-        let commits = network.commits.clone();
-        let withholds_snapshot = network.withholds_snapshot.clone();
+        let (commits, withholds_snapshot) = (network.commits.clone(), network.withholds_snapshot.clone());
         let voted = log.has_voted();
         let raft_config = Arc::new(config.to_raft(!voted && config.catch_up_to.is_none())?);
         let log_state = log.state().clone();
