@@ -55,10 +55,13 @@ impl Origin {
         Ok(())
     }
 
-    /// Writes the file anew if it is damaged or missing. A copy stays a copy.
+    /// Writes the file anew if it is damaged or missing. A copy stays a copy, and so does a directory over which
+    /// another program has written a valid file.
     pub(crate) fn maybe_repair(&mut self) -> io::Result<()> {
         let Some(content) = &self.content else { return Ok(()) };
-        if files::read_if_present(&self.path)?.is_some_and(|found| found == content.as_bytes()) {
+        if files::read_if_present(&self.path)?
+            .is_some_and(|found| recorded_ns(&String::from_utf8_lossy(&found)).is_some())
+        {
             return Ok(());
         }
         files::repair(&self.path, content.as_bytes())?;

@@ -156,7 +156,9 @@ impl Store {
     /// # Errors
     /// If a file cannot be opened, or the thread cannot be started.
     pub fn start_watchdog(&self, repair_others: impl Fn() -> io::Result<()> + Send + Sync + 'static) -> io::Result<()> {
-        let repairs: Vec<Repair> = vec![self.0.notes.repairer(), Box::new(repair_others)];
+        let dir = self.dir().to_path_buf();
+        let repair_place = move || Ok(crate::copies::maybe_repair_location(&dir)?);
+        let repairs: Vec<Repair> = vec![Box::new(repair_place), self.0.notes.repairer(), Box::new(repair_others)];
         let watchdog = Watchdog::new(self.dir(), self.0.identity.clone(), repairs)?;
         // The thread must not keep the store open, because it may hang.
         let (is_open, shared) = (Arc::downgrade(&self.0), Arc::clone(&self.0.shared));

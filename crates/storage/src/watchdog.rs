@@ -15,7 +15,7 @@ use rustix::io::Errno;
 
 use crate::journal::is_segment;
 use crate::reserve::now;
-use crate::{Error, Identity, copies, files};
+use crate::{Error, Identity, files};
 
 /// The pause between two checks.
 pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(2);
@@ -190,7 +190,6 @@ impl Watchdog {
                 files::repair(&path, &sled_settings)?;
             }
             self.identity.maybe_repair()?;
-            copies::maybe_repair_location(&self.dir)?;
             self.repairs.iter().try_for_each(|repair| repair()).map_err(|source| Error::from_io(&self.dir, source))
         };
         match repair() {
