@@ -93,6 +93,27 @@ fn a_server_holds_more_than_its_limit_also_after_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_log_of_writes_to_more_than_the_limit_is_replayed_in_memory() {
+    const HASH_COUNT: usize = 40;
+    const WRITE_COUNT: i64 = 100_000;
+    let mut server = Server::start(&[LIMIT[0], "0"]);
+    let mut client = server.client();
+    let fields: String = (0..1000).map(|field| format!(" field{field} {}", "v".repeat(1000))).collect();
+    (0..HASH_COUNT).for_each(|hash| assert!(!client.run(&format!("HSET h{hash}{fields}")).is_error("")));
+    // A replay that loads a hash for each of these writes takes many minutes.
+    let script = format!("for i = 1, 1000 do redis.call('HINCRBY', 'h' .. i % {HASH_COUNT}, 'count', 1) end");
+    for _ in 0..WRITE_COUNT / 1000 {
+        assert!(!client.call(&[b"EVAL", script.as_bytes(), b"0"]).is_error(""));
+    }
+    server.kill();
+    server.replace_argument("0", LIMIT[1]);
+    server.restart();
+    assert_eq!(server.client().run("HGET h0 count").text(), (WRITE_COUNT / HASH_COUNT as i64).to_string());
+    await_limit(&server);
+}
+
+#[test]
 fn hot_keys_stay_in_memory_and_a_cold_key_becomes_hot() {
     let server = Server::start(&[]);
     let mut client = server.client();

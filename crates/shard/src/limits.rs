@@ -14,6 +14,7 @@ pub(crate) mod frozen_views;
 pub(crate) mod headroom;
 pub(crate) mod memory;
 pub(crate) mod node_memory;
+pub(crate) mod thrashing;
 pub(crate) mod tiering;
 pub(crate) mod transit;
 pub(crate) mod waiters;

@@ -16,6 +16,7 @@ use crate::service::Service;
 pub(super) const NOT_READY: &str = "LOADING This node does not know its cluster yet";
 const WAITS_FOR_MEMBERS: &str = "LOADING This node does not know its cluster yet: it loads its data, or waits for the other \
     servers. Ask another node. Only if all others are lost for good, stop it and run `cairn-admin recover --dir`";
+const LOADS_ALONE: &str = "LOADING This server loads its data: wait. Its log shows the progress";
 const WAITS_FOR_SPACE: &str =
     "LOADING This node cannot load its data, because it cannot write its cold values to the disk: free space there";
 const REMOVED: &str = "ERR This node was removed from its cluster: stop it, and ask another one";
@@ -47,6 +48,7 @@ pub(crate) async fn cluster_status(node: &Service) -> CallResult<Cluster> {
         None => of_group(node).ok_or_else(|| match node.control.superseded_by() {
             Some(master) => ErrorLine::new(format!("LOADING {}", superseded(&master))),
             None if node.stats.tiering.is_stuck() => WAITS_FOR_SPACE.into(),
+            None if node.control.stands_alone() => LOADS_ALONE.into(),
             None => WAITS_FOR_MEMBERS.into(),
         })?,
     };

@@ -94,6 +94,10 @@ impl LogState {
         }
     }
 
+    pub(crate) fn is_opening(&self) -> bool {
+        self.is_opening.load(Ordering::Relaxed)
+    }
+
     /// Records that openraft has replayed the log.
     pub(crate) fn record_opened(&self) {
         self.is_opening.store(false, Ordering::Relaxed);
@@ -420,8 +424,7 @@ impl RaftLogReader<Types> for Log {
         range: R,
     ) -> io::Result<Vec<Entry>> {
         let (mut from, to) = bounds(&range, self.state.last());
-        let is_opening = self.state.is_opening.load(Ordering::Relaxed);
-        let entry_bytes_max = if is_opening { OPENING_ENTRY_BYTES_MAX } else { usize::MAX };
+        let entry_bytes_max = if self.state.is_opening() { OPENING_ENTRY_BYTES_MAX } else { usize::MAX };
         let mut entries = Vec::new();
         while from < to {
             let more = self.read(from, to, READ_BYTES_MAX).await?;

@@ -30,6 +30,8 @@ use crate::state_machine::{CommittedEntry, Frozen};
 /// The most entries and bytes in one call of [`crate::StateMachine::apply`]; a single larger entry is still passed.
 const APPLY_ENTRIES_MAX: usize = 256;
 const APPLY_BYTES_MAX: usize = 1 << 20;
+/// How often a long replay logs its progress.
+const REPORT_EVERY: Duration = Duration::from_secs(10);
 
 type RaftSnapshot = Snapshot<CommittedLeaderId, u64, crate::member::Member, SnapshotData>;
 
@@ -48,6 +50,8 @@ pub(crate) struct StateMachineAdapter {
     is_freeze_deferred: bool,
     /// The deferred snapshot, frozen, until openraft asks for it. By then the state machine may refuse again.
     frozen: Option<Builder>,
+    /// When the replay at the start has begun, or has last logged its progress.
+    reported: Option<LocalInstant>,
 }
 
 impl StateMachineAdapter {
@@ -68,6 +72,17 @@ impl StateMachineAdapter {
             membership: StoredMembership::default(),
             is_freeze_deferred: false,
             frozen: None,
+            reported: None,
+        }
+    }
+
+    /// Logs the progress of a long replay at the start.
+    fn maybe_report_replay(&mut self, index: u64, now: LocalInstant) {
+        let log = self.log.state();
+        if log.is_opening() && now - *self.reported.get_or_insert(now) >= REPORT_EVERY {
+            self.reported = Some(now);
+            let last = log.last().map_or(index, |last| last.index);
+            tracing::info!(group = %self.snapshots.group, "replaying the log: entry {index} of {last}");
         }
     }
 
@@ -139,6 +154,7 @@ impl RaftStateMachine<Types> for StateMachineAdapter {
         let mut entries = entries.fuse();
         while let Some(batch) = self.next_batch(&mut entries).await? {
             let begun = LocalInstant::now();
+            self.maybe_report_replay(batch.entries[0].id.index, begun);
             self.machine.get_mut().apply(batch.entries).await;
             self.progress.add_apply_time(LocalInstant::now() - begun);
             self.progress.advance(log_id(&batch.last), batch.bytes as u64);

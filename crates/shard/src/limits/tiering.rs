@@ -10,6 +10,8 @@
 //! Without the limit a node spills only what its memory cannot hold, and only if it has got more data than that: under
 //! an earlier limit, in its previous process, or from a snapshot. Until it has started it keeps less, because the
 //! commands in its log were admitted with the memory that the earlier limit left free.
+//!
+//! While a shard thrashes in its replay (`thrashing.rs`), the node may fill half its memory, whatever the limit.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
@@ -17,8 +19,10 @@ use std::sync::{Arc, OnceLock, Weak};
 use keyspace::{Spill, SpillStats, SpillStore};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::node_memory::NodeMemory;
+use super::thrashing::ThrashDetector;
 
 /// Beyond `limit + limit / OVERRUN_SHARE` every shard gives way, so that its writes slow down.
 const OVERRUN_SHARE: u64 = 16;
@@ -46,6 +50,8 @@ pub struct Tiering {
     may_exceed_memory: AtomicBool,
     /// See [`Tiering::record_started`].
     has_started: AtomicBool,
+    /// How many shards thrash in their replay.
+    thrashing_count: AtomicU64,
     /// The last flush of the store has failed.
     is_failing: AtomicBool,
     shares: Mutex<Vec<Weak<Share>>>,
@@ -56,6 +62,7 @@ struct Share {
     resident_bytes: AtomicU64,
     follows: AtomicBool,
     is_behind: AtomicBool,
+    is_thrashing: AtomicBool,
     /// The shard has nothing to spill.
     is_exhausted: AtomicBool,
     wake: Notify,
@@ -103,7 +110,9 @@ impl Tiering {
             (bytes, memory_bytes @ 1..) if bytes >= memory_bytes => memory_bytes / 2,
             (bytes, _) => bytes,
         };
-        self.limit_bytes.store(bytes, Relaxed);
+        let least_bytes =
+            if bytes > 0 && self.thrashing_count.load(Relaxed) > 0 { memory.limit_bytes() / 2 } else { 0 };
+        self.limit_bytes.store(bytes.max(least_bytes), Relaxed);
     }
 
     /// The limit; 0 if there is none.
@@ -176,7 +185,8 @@ impl Tiering {
     fn next_to_give_way(&self) -> Option<Arc<Share>> {
         let rank = |share: &Arc<Share>| {
             let bytes = share.resident_bytes.load(Relaxed);
-            let is_first = share.follows.load(Relaxed) && !share.is_behind.load(Relaxed);
+            let is_first =
+                share.follows.load(Relaxed) && !share.is_behind.load(Relaxed) && !share.is_thrashing.load(Relaxed);
             (is_first && bytes > self.limit_bytes() / FOLLOWER_SHARE, bytes)
         };
         let shares = self.shares.lock();
@@ -188,6 +198,7 @@ impl Tiering {
 pub struct Residency {
     pub(crate) node: Arc<Tiering>,
     share: Arc<Share>,
+    replay: Mutex<ThrashDetector>,
 }
 
 impl Residency {
@@ -197,7 +208,7 @@ impl Residency {
         shares.retain(|share| share.strong_count() > 0);
         shares.push(Arc::downgrade(&share));
         drop(shares);
-        Self { node, share }
+        Self { node, share, replay: Mutex::default() }
     }
 
     /// How much of the shard's data is in memory.
@@ -234,6 +245,32 @@ impl Residency {
         self.share.is_behind.store(is_behind, Relaxed);
     }
 
+    /// Records the size after a step of spilling.
+    pub(crate) fn record_after_spill(&self, bytes: u64) {
+        self.replay.lock().record_spilled(self.bytes().saturating_sub(bytes));
+        self.record(bytes);
+    }
+
+    /// Looks for thrashing in a shard of this size that is still catching up. [`Tiering::fit_to`] must follow.
+    pub(crate) fn watch_replay(&self, data_bytes: u64) {
+        let is_thrashing = self.replay.lock().is_thrashing(data_bytes, self.node.stats(), Instant::now());
+        if is_thrashing && !self.share.is_thrashing.swap(true, Relaxed) {
+            self.node.thrashing_count.fetch_add(1, Relaxed);
+            tracing::warn!(
+                "the values that the log writes exceed maxmemory-resident: until it has caught up, this node may fill \
+                 half its memory"
+            );
+        }
+    }
+
+    /// Records that the shard has caught up.
+    pub(crate) fn end_replay(&self) {
+        *self.replay.lock() = ThrashDetector::default();
+        if self.share.is_thrashing.swap(false, Relaxed) {
+            self.node.thrashing_count.fetch_sub(1, Relaxed);
+        }
+    }
+
     pub(crate) fn record_exhausted(&self, is_exhausted: bool) {
         self.share.is_exhausted.store(is_exhausted, Relaxed);
     }
@@ -254,6 +291,7 @@ impl Residency {
 impl Drop for Residency {
     fn drop(&mut self) {
         self.record(0);
+        self.end_replay();
     }
 }
 

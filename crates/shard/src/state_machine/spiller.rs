@@ -3,6 +3,7 @@
 //! The apply thread does this after each job, so writes wait while the disk is behind. A step holds the data lock only
 //! to encode a few values. The store is written after that.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use keyspace::{Keyspace, Spill, Spilled, Sweep};
@@ -67,7 +68,7 @@ impl Spiller {
         let residency = &shard.limits.residency;
         self.is_tiered |= residency.node.is_needed();
         let Some(spill) = residency.node.spill().filter(|_| self.is_tiered) else { return };
-        residency.node.fit_to(&shard.stats.node.memory);
+        renew_limit(shard, shard.applied.data_bytes());
         let lock = shard.data.blocking();
         let has_loaded = |keyspace: &Keyspace| keyspace.loaded_bytes() > 0 || !keyspace.is_tiered();
         if has_loaded(&lock.read()) {
@@ -127,6 +128,7 @@ impl Spiller {
         let has_grown = limit_bytes > 0 && grown_bytes > grown_bytes_max;
         let Some(spill) = residency.node.spill().filter(|_| has_grown) else { return };
         keyspace.keep_loaded();
+        renew_limit(shard, keyspace.allocated_bytes() as u64);
         residency.record(keyspace.resident_bytes() as u64);
         record_allocated(&residency.node, &shard.stats.node.memory);
         for _ in 0..STEPS_MAX {
@@ -177,7 +179,7 @@ impl Spiller {
             let (spilled, resident_bytes) = with_keyspace(&mut |keyspace, now_ms| {
                 (keyspace.spill_some(&mut self.sweep, spill, now_ms), keyspace.resident_bytes())
             });
-            residency.record(resident_bytes as u64);
+            residency.record_after_spill(resident_bytes as u64);
             match spilled {
                 _ if !residency.node.flush() => return false,
                 // The search must not hold up the next job, unless that could exhaust the memory.
@@ -191,6 +193,16 @@ impl Spiller {
         }
         true
     }
+}
+
+/// Sets the node's limit, which is higher while the replay of a shard thrashes.
+fn renew_limit(shard: &Shard, data_bytes: u64) {
+    let residency = &shard.limits.residency;
+    match shard.health.is_warm.load(Ordering::Relaxed) {
+        true => residency.end_replay(),
+        false => residency.watch_replay(data_bytes),
+    }
+    residency.node.fit_to(&shard.stats.node.memory);
 }
 
 /// How much memory the node keeps free.
