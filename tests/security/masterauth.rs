@@ -1,7 +1,7 @@
 //! `masterauth` changes while a server runs: as the login at a master, and as the secret of peers.
 
 use crate::cluster::proxy_only;
-use crate::harness::nodes::FREE_PORT;
+use crate::harness::nodes::{FREE_PORT, address};
 use crate::harness::room::Room;
 use crate::harness::trio::Trio;
 use crate::harness::{Server, Value, wait_for};
@@ -58,4 +58,17 @@ fn no_member_may_stop_while_a_sidecar_has_the_former_secret() {
     sidecar.kill();
     let _sidecar = proxy_only::start(&[trio.nodes[0].port], &["--cluster-secret", "second"]);
     admin.await_status(0, "OK");
+}
+
+#[test]
+fn the_status_reports_a_secret_that_only_one_node_has() {
+    let trio = Trio::start(&["--admin-port", FREE_PORT, "--cluster-secret", "first-secret"]);
+    let admin = Admin::of(&trio.nodes);
+    admin.await_well();
+    let change = |server: &Server| assert_eq!(server.client().run("CONFIG SET cluster-secret new-secret"), Value::ok());
+    change(&trio.nodes[0]);
+    admin.await_status(5, "has a secret that other nodes lack");
+    admin.says(&format!("ok-to-stop {}", address(trio.nodes[0].port)), 5, "NO");
+    trio.nodes[1..].iter().for_each(change);
+    admin.await_well();
 }

@@ -292,6 +292,9 @@ fn the_status_reports_a_reload_with_the_wrong_authority_or_an_expired_certificat
     };
     trust(&other);
     admin.await_status(5, "none of its CAs has signed its certificate");
+    // That node and the third one could not elect a leader together.
+    let may_stop = || admin.run(&format!("ok-to-stop {}", address(ports[1]))).0 == 0;
+    wait_for("a refusal", || (!may_stop()).then_some(()));
     trust(&authority);
     admin.await_well();
 

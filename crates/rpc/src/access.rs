@@ -89,6 +89,11 @@ impl Access {
         self.shared.rules.borrow().clone()
     }
 
+    /// Returns a receiver that sees each later change of the rules.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<AccessRules> {
+        self.shared.rules.subscribe()
+    }
+
     /// Whether the rules allow a connection to stay open.
     pub(crate) fn allows(&self, wire: &Wire) -> bool {
         !matches!(wire, Wire::Plain(_)) || !self.shared.needs_encryption.load(Ordering::Relaxed)

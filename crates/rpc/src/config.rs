@@ -139,7 +139,7 @@ impl Default for Limits {
             backoff_min: Duration::from_millis(20),
             backoff_max: Duration::from_millis(500),
             idle_max: Duration::from_secs(60),
-            trial_every: Duration::from_secs(20),
+            trial_every: Duration::from_secs(10),
             stop_grace: Duration::from_secs(1),
             peers_max: 1024,
             unauthenticated_max: 256,

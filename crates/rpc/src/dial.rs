@@ -131,24 +131,31 @@ async fn try_reconnecting(link: &Link, context: &Context) -> Infallible {
         return std::future::pending().await;
     }
     let limits = &context.config.limits;
-    let mut failure_count = 0_u32;
+    let (mut failure_count, mut old_secret_count) = (0_u32, 0_u32);
+    let mut rules = context.config.access.subscribe();
     loop {
-        tokio::time::sleep(if failure_count == 0 { limits.trial_every } else { limits.trial_every / 10 }).await;
-        let failure = trial(link, context).await.err();
-        failure_count = if failure.is_some() { failure_count.saturating_add(1) } else { 0 };
-        if link.record_irreplaceable(failure_count >= FAILURES_MIN)
-            && let Some(Failure { why, .. }) = failure
+        let pause = if failure_count + old_secret_count == 0 { limits.trial_every } else { limits.trial_every / 10 };
+        // New certificates or secrets are tried at once.
+        drop(timeout(pause, rules.changed()).await);
+        let own_secret = rules.borrow_and_update().secrets.first().map(|secret| handshake::fingerprint(secret));
+        let tried = trial(link, context).await;
+        let count = |count: u32, is_again| if is_again { FAILURES_MIN.min(count + 1) } else { 0 };
+        failure_count = count(failure_count, tried.is_err());
+        old_secret_count = count(old_secret_count, tried.as_ref().is_ok_and(|peer| Some(peer.secret) != own_secret));
+        link.record_old_secret(old_secret_count == FAILURES_MIN);
+        if link.record_irreplaceable(failure_count == FAILURES_MIN)
+            && let Err(Failure { why, .. }) = tried
         {
             tracing::warn!("peer {}: the open connection works, but a new one fails: {why}", link.to.address);
         }
     }
 }
 
-async fn trial(link: &Link, context: &Context) -> Result<(), Failure> {
+async fn trial(link: &Link, context: &Context) -> Result<PeerIdentity, Failure> {
     let limit = context.config.limits.handshake_timeout;
-    let (wire, _) = timeout(limit, reach(link, context)).await.map_err(|_| Failure::passing("no answer"))??;
+    let (wire, peer) = timeout(limit, reach(link, context)).await.map_err(|_| Failure::passing("no answer"))??;
     match timeout(limit, crate::large_packets::send(wire)).await {
-        Ok(sent) => sent.map_err(Failure::passing),
+        Ok(sent) => sent.map(|()| peer).map_err(Failure::passing),
         Err(_) => Err(Failure::passing("large packets do not arrive: check the MTU")),
     }
 }

@@ -87,6 +87,8 @@ struct LinkState {
     connected_to: Option<(NodeId, u64)>,
     /// See [`PeerLink::is_irreplaceable`].
     is_irreplaceable: bool,
+    /// See [`PeerLink::has_old_secret`].
+    has_old_secret: bool,
 }
 
 enum Phase {
@@ -130,6 +132,7 @@ impl Link {
             last_request: Instant::now(),
             connected_to: None,
             is_irreplaceable: false,
+            has_old_secret: false,
         };
         Self {
             to,
@@ -202,6 +205,7 @@ impl Link {
         let mut state = self.state.lock();
         state.connected_to = Some((node, now_ms));
         state.is_irreplaceable = false;
+        state.has_old_secret = false;
         if matches!(state.phase, Phase::Down(_)) {
             state.phase = Phase::Open;
         }
@@ -262,13 +266,18 @@ impl Link {
             since_ms,
             queued_bytes: state.queued_bytes as u64,
             is_irreplaceable: state.is_irreplaceable,
-            has_old_secret: false,
+            has_old_secret: state.has_old_secret,
         })
     }
 
     /// Records whether a second connection to the peer fails. Returns whether that is news.
     pub(crate) fn record_irreplaceable(&self, is_irreplaceable: bool) -> bool {
         std::mem::replace(&mut self.state.lock().is_irreplaceable, is_irreplaceable) != is_irreplaceable
+    }
+
+    /// Records whether the peer accepts a second connection only with a former secret.
+    pub(crate) fn record_old_secret(&self, has_old_secret: bool) {
+        self.state.lock().has_old_secret = has_old_secret;
     }
 
     /// Whether the link's task has ended or is about to end.

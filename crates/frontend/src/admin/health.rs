@@ -81,11 +81,7 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
     }
     found.extend(of_tls_files(node));
     found.extend(of_missing_replicas(node));
-    if would_lose_peer(node) {
-        let text =
-            "has a sidecar or Sentinel with the former secret, which could not connect after a restart".to_owned();
-        found.push(problem("member", text, "restart the sidecars and Sentinels with the new cluster-secret"));
-    }
+    found.extend(of_former_secret(node));
     if leads && !node.config.users().has_writer() {
         let closed = problem("member", "has no user that may write".to_owned(), "allow one with ACL SETUSER");
         found.push(Problem { is_outage: true, allows_restart: true, ..closed });
@@ -225,9 +221,22 @@ fn of_tls_files(node: &Service) -> Option<Problem> {
     Some(problem("certificate", text.to_owned(), advice))
 }
 
-/// Whether a restart of this node would cut off a sidecar or a Sentinel. `cluster-secret-old` prevents that.
-pub(super) fn would_lose_peer(node: &Service) -> bool {
-    node.config.current().cluster_secret_old.is_empty() && node.control.has_peer_with_old_secret()
+/// A peer from which a restart would cut this node off, because the node would forget its former secret.
+/// `cluster-secret-old` prevents that.
+pub(super) fn of_former_secret(node: &Service) -> Option<Problem> {
+    let (text, advice) = match () {
+        () if !node.config.current().cluster_secret_old.is_empty() => return None,
+        () if node.control.has_peer_with_old_secret() => (
+            "has a sidecar or Sentinel with the former secret, which could not connect after a restart",
+            "restart the sidecars and Sentinels with the new cluster-secret",
+        ),
+        () if node.control.links().iter().any(|link| link.is_outgoing && link.has_old_secret) => (
+            "has a secret that other nodes lack, and could not connect to them after a restart",
+            "give all nodes the same cluster-secret, or masterauth: `cairn-admin set cluster-secret SECRET --save`",
+        ),
+        () => return None,
+    };
+    Some(problem("member", text.to_owned(), advice))
 }
 
 fn is_paused(node: &Service) -> bool {

@@ -30,7 +30,7 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
     };
     let settings = node.config.current();
     let next_start = health::NextStart::of(node);
-    let must_run = next_start.is_harmful || health::would_lose_peer(node);
+    let must_run = next_start.is_harmful || health::of_former_secret(node).is_some();
     let process = Process {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         run_id: node.process.run_id.clone(),

@@ -31,6 +31,7 @@ impl Tls {
         // The file versions that were last loaded. Invalid files are reported once.
         let mut tried = seen.clone();
         let mut warned_ns = None;
+        let mut had_expired = false;
         loop {
             let now_ns = SystemClock.monotonic_ns();
             if warned_ns.is_none_or(|at| now_ns.saturating_sub(at) >= WARN_EVERY_NS) {
@@ -39,6 +40,13 @@ impl Tls {
             }
             tokio::time::sleep(POLL_EVERY).await;
             self.forget_secrets();
+            let has_expired = self.material().is_some_and(|material| {
+                material.authority.iter().chain([&material.own]).any(|it| it.not_after < super::now())
+            });
+            if has_expired != std::mem::replace(&mut had_expired, has_expired) {
+                // The transport then finds out which peers refuse this node.
+                self.renew_peers();
+            }
             let found = scan();
             let is_complete = found == seen;
             seen = found;
