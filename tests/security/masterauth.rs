@@ -70,5 +70,5 @@ fn the_status_reports_a_secret_that_only_one_node_has() {
     admin.await_status(5, "has a secret that other nodes lack");
     admin.says(&format!("ok-to-stop {}", address(trio.nodes[0].port)), 5, "NO");
     trio.nodes[1..].iter().for_each(change);
-    admin.await_well();
+    admin.await_status(0, "OK");
 }
