@@ -250,8 +250,8 @@ impl Journal {
         grown.map(|(segment, length)| self.resize(segment, length)).transpose().map(|done| done.is_some())
     }
 
-    /// Restores the length of each segment that another program has truncated, replaced or deleted, so that it can be reused.
-    /// Returns the damage, if there is any: their records and payloads are lost.
+    /// Restores the length of each segment that another program has truncated, replaced or deleted, so that it can be
+    /// reused. Returns the damage, if there is any: their records and payloads are lost.
     pub(crate) fn replace_lost_segments(&mut self) -> Option<Error> {
         let mut damage = None;
         for (segment, length) in self.segments.all() {

@@ -61,7 +61,7 @@ pub struct SpilledValue {
 }
 
 impl SpillFile {
-    /// Opens the file in a data directory, which the caller must have locked. Also returns the result of [`Self::clear`].
+    /// Opens the file in a data directory, which the caller must have locked. Also returns whether one existed.
     ///
     /// # Errors
     /// If the file of an earlier process cannot be deleted.

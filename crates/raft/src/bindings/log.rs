@@ -417,8 +417,8 @@ fn bounds(range: &impl RangeBounds<u64>, last: Option<LogId>) -> (u64, u64) {
 }
 
 impl RaftLogReader<Types> for Log {
-    /// While the group opens, openraft reads 64 entries at once whatever their size, to find the membership and to replay
-    /// them. That could exceed the memory, so it gets stubs for long entries, which `state.rs` completes one by one.
+    /// While the group opens, openraft reads 64 entries at once whatever their size, to find the membership and to
+    /// replay them. That could exceed the memory, so it gets stubs for long entries, which `state.rs` completes one by one.
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: R,
