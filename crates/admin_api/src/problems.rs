@@ -78,7 +78,7 @@ pub fn is_catching_up(cluster: &Cluster) -> bool {
 
 /// Names each group that has a majority now, and would lose it without this node. Also names each group whose
 /// majority may be running out of sight with this node: a network partition looks the same as stopped nodes. And
-/// each shard whose settings need this node for writes, or whose other copies all differ.
+/// each shard whose settings need this node for writes, or whose other copies all differ or are lost.
 pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
     let reason = |group: &Shard| {
         let voters = || group.replicas.iter().filter(|replica| replica.votes);
@@ -90,6 +90,11 @@ pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
         let is_reference = node.answers && own.iter().any(|copy| !copy.differs);
         if is_reference && !others.is_empty() && others.iter().all(|other| other.differs) {
             return Some(format!("all other copies of {} differ from its own: see `cairn-admin status`", group.name()));
+        }
+        let is_sound = |other: &&Replica| cluster.answers(&other.node) && other.log_error.is_empty();
+        if let Some(lost) = own.iter().find(|copy| !copy.log_error.is_empty()).filter(|_| !others.iter().any(is_sound))
+        {
+            return Some(format!("it may have the last copy of {}, only in memory: {}", group.name(), lost.log_error));
         }
         // A full disk takes writes only until its reserve is used up. A node that is full itself may stop for its repair.
         let is_fuller = |other: &Replica| has_full_disk(cluster, &other.node) && !has_full_disk(cluster, &node.id);

@@ -75,6 +75,14 @@ pub(crate) fn first_unavailable(replies: &[u8], results: &[Range<usize>]) -> Opt
     None
 }
 
+/// Continues a sentence about a server whose files are lost, and that was asked to continue without its majority.
+pub(crate) fn lost_at_restart(cause: &str) -> String {
+    format!(
+        "would have to restart, and could not: {cause}. Choose another server, or stop this one with SIGTERM, which \
+         saves its keys as rescued-TIME.rdb"
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -523,8 +523,13 @@ impl Frontend {
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub async fn save_copy(&self, name: String, create: Arc<CreateFile>) -> io::Result<()> {
-        self.service.save_copy(&self.service.control.home(), name, create).await
+    pub async fn save_copy(&self, replica: &shard::Replica, name: String, create: Arc<CreateFile>) -> io::Result<()> {
+        self.service.save_copy(replica, name, create).await
+    }
+
+    /// Why a start would not find the data that this node has in memory.
+    pub fn lost_files(&self) -> Option<String> {
+        crate::admin::health::lost_files(&self.service)
     }
 
     /// Waits until a client sends SHUTDOWN.

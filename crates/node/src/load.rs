@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use frontend::{ErrorLine, Loader, Loading};
 use platform::CreateFile;
-use shard::{ImportStopped, Module, ModuleTable};
+use shard::{ImportStopped, Module, ModuleTable, Replica};
 
 use crate::node::Node;
 
@@ -99,17 +99,25 @@ impl Node {
         Some(self.control.cluster()?.topology()?.cluster().0)
     }
 
-    /// Whether the home shard has data, and no other voter.
-    pub fn has_only_copy(&self) -> bool {
-        self.has_data() && self.control.home().leads() && self.control.home().status().voters.len() == 1
+    /// The replicas with data that may exist nowhere else: they have no other voter, or reach no majority.
+    pub fn last_copies(&self) -> Vec<Arc<Replica>> {
+        let is_alone = |replica: &Replica| replica.status().leads_alone() || !replica.is_in_touch();
+        let mut replicas = self.control.replicas().to_vec();
+        replicas.retain(|replica| replica.shard.applied.revision() > 0 && is_alone(replica));
+        replicas
+    }
+
+    /// Why a start would not find the data that this node has in memory.
+    pub fn lost_files(&self) -> Option<String> {
+        self.frontend.lost_files()
     }
 
     /// Refuses further writes, and saves all acknowledged ones as an RDB file that `create` opens.
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub async fn close_and_save(&self, name: String, create: Arc<CreateFile>) -> io::Result<()> {
-        let shard = &self.control.home().shard;
+    pub async fn close_and_save(&self, replica: &Replica, name: String, create: Arc<CreateFile>) -> io::Result<()> {
+        let shard = &replica.shard;
         shard.close_with_node();
         let drain = async {
             while !shard.is_idle() {
@@ -118,7 +126,7 @@ impl Node {
         };
         // A script that never ends must not cost the file.
         drop(tokio::time::timeout(DRAIN_TIMEOUT, drain).await);
-        self.frontend.save_copy(name, create).await
+        self.frontend.save_copy(replica, name, create).await
     }
 
     /// Writes the RDB file before the node stops, if `save` or these options of `shutdown-on-sigterm` ask for it.

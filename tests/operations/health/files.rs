@@ -273,6 +273,29 @@ fn a_lone_server_without_its_directory_refuses_writes() {
 }
 
 #[test]
+fn no_advice_discards_a_last_copy_that_is_only_in_memory() {
+    let (mut trio, _) = trio();
+    let survivor = trio.leader();
+    assert_eq!(trio.nodes[survivor].client().run("SET key precious"), Value::ok());
+    trio.others(survivor).into_iter().for_each(|other| trio.nodes[other].kill());
+    let server = &mut trio.nodes[survivor];
+    let admin = Admin::of([&*server]);
+    fs::remove_dir_all(data(server).join("journal")).unwrap();
+    let is_refused = || admin.run("ok-to-stop").1.contains("the last copy").then_some(());
+    wait_for("a refusal to stop", is_refused);
+    admin.await_status(6, "has lost its majority");
+    admin.says("recover --force", 1, "would have to restart");
+    let is_in_touch = || admin.json("shards").to_string().contains(r#""is_in_touch":true"#);
+    wait_for("the loss of contact", || (!is_in_touch()).then_some(()));
+    server.process().signal(Signal::TERM);
+    server.process().end();
+    let is_rescued =
+        |path: &PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("rescued-"));
+    let rescued = files_in(data(server)).into_iter().find(is_rescued).expect("the rescued file");
+    assert!(fs::read(rescued).unwrap().windows(8).any(|bytes| bytes == b"precious"));
+}
+
+#[test]
 fn a_check_right_after_a_deletion_reports_it_and_ends_no_node() {
     for name in ["journal", "marks"] {
         let (mut server, admin) = alone("");

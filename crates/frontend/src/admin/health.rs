@@ -272,6 +272,15 @@ pub(crate) fn damage(node: &Service) -> Option<String> {
     node.control.groups().iter().find_map(Group::damage).map(|damage| damage.error)
 }
 
+/// Why a start would not find the data that this node has in memory.
+pub(crate) fn lost_files(node: &Service) -> Option<String> {
+    match disk_fault(node) {
+        Some(DiskFault::Moved(path)) => Some(format!("{path} was moved, replaced or deleted")),
+        Some(DiskFault::Damaged(why)) => Some(why),
+        _ => damage(node),
+    }
+}
+
 /// Whether a leader refuses writes that add data, for lack of memory.
 pub(crate) fn is_out_of_memory(replica: &Replica) -> bool {
     let shard = &replica.shard;
@@ -310,7 +319,7 @@ fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
         DiskFault::Moved(path) => (
             format!("has lost {path}, which was moved, replaced or deleted"),
             "keep the node running, and put it back; a copy will not do. Otherwise start the node with an empty dir once `ok-to-stop` agrees; if it has no replicas, \
-             first copy its data to another server with `cairn-admin import`",
+             first copy its data to another server with `cairn-admin import`. Without a majority, SIGTERM saves its keys",
         ),
     };
     Problem { is_outage: leads && !matches!(fault, DiskFault::Unwritable(_)), ..problem("disk", text, advice) }

@@ -12,6 +12,7 @@ use super::jobs::JobSpec;
 use super::report::{REPLACE_AFTER, REPLICATION_FACTOR};
 use super::status::cluster_status;
 use super::{ANSWER_WITHIN, CallResult, ask, changes, recovery, request_node, step};
+use crate::error_reply::lost_at_restart;
 use crate::replication::sentinel::SENTINEL_HELLO;
 use crate::service::Service;
 
@@ -64,6 +65,9 @@ pub(crate) async fn recover(node: &Service, request: NodeRequest) -> CallResult 
     let addresses: BTreeSet<&str> = cluster.nodes.iter().map(|listed| &*listed.address).collect();
     let others = Vec::from_iter(addresses.into_iter().filter(|other| *other != named.address));
     let copy = lost.replicas.iter().find(|replica| replica.node == named.id);
+    if let Some(copy) = copy.filter(|copy| !copy.log_error.is_empty()) {
+        return Err(ErrorLine::err(format!("{} {}", named.address, lost_at_restart(&copy.log_error))));
+    }
     let warning = match copy {
         Some(copy) if copy.differs => " A check has found that its data DIFFERS from its master's.",
         Some(copy) if copy.is_disputed => {

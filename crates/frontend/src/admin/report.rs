@@ -123,7 +123,7 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy, mu
         last_write_ms: open.map_or(0, |replica| replica.shard.applied.clock_ms()),
         is_quarantined: copy.is_quarantined,
         is_withdrawn: copy.is_withdrawn,
-        log_error: copy.error.unwrap_or_default(),
+        log_error: copy.error.or_else(|| health::lost_files(node)).unwrap_or_default(),
         memory_bytes: open.map_or(0, |replica| replica.shard.limits.memory.used_bytes()),
         memory_limit_bytes: open.map_or(0, |replica| replica.shard.limits.memory.limit_bytes()),
         stalled_seconds: stall.seconds,

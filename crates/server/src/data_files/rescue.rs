@@ -1,4 +1,4 @@
-//! Saves the keys of a lone server that stops after its files were moved or deleted.
+//! Saves the keys of a node that stops with the last copy, after its files were moved, deleted or damaged.
 //!
 //! `mv` to another disk copies the files and then deletes them. The writes in between are only in memory.
 
@@ -8,7 +8,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::bail;
+use anyhow::ensure;
 use node::{NewFile, Node};
 use raft::Clock as _;
 use storage::Store;
@@ -16,27 +16,38 @@ use storage::Store;
 use super::unfinished::UnfinishedFile;
 use crate::process::clock::SystemClock;
 
-/// Writes an RDB file into `dir`, or else into the folder above, or else into the working directory. Does nothing if
-/// the files are in place, or if another voter has the data.
+/// Writes an RDB file for each shard into `dir`, or else into the folder above, or else into the working directory. Does
+/// nothing if the files are sound, or if a majority has the data.
 pub(crate) async fn maybe_rescue(node: &Node, store: Option<&Store>, dir: &str) -> anyhow::Result<()> {
-    let Some(lost) = store.filter(|_| node.has_only_copy()).and_then(Store::moved_file) else { return Ok(()) };
-    let lost = lost.display();
-    let name = format!("rescued-{}.rdb", SystemClock.wall_ms());
+    // The watchdog's last result may be some seconds old.
+    let moved =
+        store.and_then(Store::moved_file).map(|path| format!("{} was moved, replaced or deleted", path.display()));
+    let Some(cause) = moved.or_else(|| node.lost_files()) else { return Ok(()) };
     let folders = Path::new(dir).ancestors().take(2).map(Path::to_path_buf).chain(std::env::current_dir());
-    for folder in folders.filter(|folder| folder.is_dir()) {
-        let path = folder.join(&name).display().to_string();
-        match node.close_and_save(path.clone(), Arc::new(create)).await {
-            Ok(()) => {
-                tracing::error!(
-                    "{lost} was moved, replaced or deleted, and a copy of it may lack the last writes. All keys are \
-                     saved in {path}: to serve them, start on an empty dir that has this file as dump.rdb"
-                );
-                return Ok(());
+    let folders = Vec::from_iter(folders.filter(|folder| folder.is_dir()));
+    let (copies, now_ms) = (node.last_copies(), SystemClock.wall_ms());
+    let mut unsaved_count = copies.len();
+    for (number, replica) in (1..).zip(&copies) {
+        let (name, keys) = match copies.len() {
+            1 => (format!("rescued-{now_ms}.rdb"), "All keys"),
+            _ => (format!("rescued-{now_ms}-{number}.rdb"), "The keys of one shard"),
+        };
+        for folder in &folders {
+            let path = folder.join(&name).display().to_string();
+            if let Err(why) = node.close_and_save(replica, path.clone(), Arc::new(create)).await {
+                tracing::warn!("{path} was not written: {why}");
+                continue;
             }
-            Err(why) => tracing::warn!("{path} was not written: {why}"),
+            tracing::error!(
+                "{cause}, and a copy of it may lack the last writes. {keys} are saved in {path}: to serve them, start \
+                 on an empty dir that has this file as dump.rdb, or import it"
+            );
+            unsaved_count -= 1;
+            break;
         }
     }
-    bail!("{lost} was moved, replaced or deleted, and the keys could not be saved: a copy may LACK the last writes")
+    ensure!(unsaved_count == 0, "{cause}, and the keys could not be saved: a copy may LACK the last writes");
+    Ok(())
 }
 
 fn create(path: &str) -> io::Result<Box<dyn NewFile>> {

@@ -19,6 +19,8 @@ use raft::ReplicaId;
 use resp::{Arguments, ErrorLine, Reply};
 use shard::Replica;
 
+use crate::admin::health::lost_files;
+use crate::error_reply::lost_at_restart;
 use crate::not_done::error_line;
 use crate::service::Service;
 use crate::shutdown::Restart;
@@ -196,6 +198,9 @@ async fn become_master(node: &Service, replica: &Replica, may_leave: bool) -> Re
         return Err(
             "ERR The shard has no majority. If its other servers are lost for good, use cairn-admin recover".into()
         );
+    }
+    if let Some(cause) = lost_files(node) {
+        return Err(ErrorLine::err(format!("This server {}", lost_at_restart(&cause))));
     }
     node.shutdown.request_restart(Restart::Alone);
     Ok(())
