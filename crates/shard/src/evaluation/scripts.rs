@@ -50,7 +50,9 @@ impl<'a> Evaluation<'a> {
 
     fn scope(&self) -> ScriptScope<'a> {
         let may_cross_shards = !self.is_dry_run() || self.header.version >= TRANSACTIONS_FORMAT;
-        let is_proxied = self.client.has_request && may_cross_shards && self.data.fence != Fence::All;
+        // A script that only reads has no request id. It is staged to be cached, and its keys may migrate meanwhile.
+        let is_from_proxy = self.client.has_request || self.client.route.is_backend && !self.is_dry_run();
+        let is_proxied = is_from_proxy && may_cross_shards && self.data.fence != Fence::All;
         ScriptScope { fence: &self.data.fence, transactions: Some(&self.data.transactions), is_proxied }
     }
 
