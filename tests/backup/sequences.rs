@@ -96,7 +96,11 @@ impl Sequence {
         let target = self.nodes.list[(self.nodes.place(source.port) + 1) % NODES].port;
         let mut slots: slot::SlotSet = source.slots.join(" ").parse().expect("ranges of slots");
         slots = slots.iter().take(if takes_all { usize::MAX } else { 1500 }).collect();
-        self.admin.does(&format!("move {} {}", slots.to_string().replace(' ', ","), address(target)));
+        let line = format!("move {} {}", slots.to_string().replace(' ', ","), address(target));
+        // An election may be under way, as after a recovery.
+        let moved = || Some(self.admin.run(&line)).filter(|(.., errors)| !errors.contains("has no leader: wait"));
+        let (code, out, errors) = wait_for("a leader of each shard", moved);
+        assert_eq!(code, 0, "{line}\n{out}{errors}");
     }
 
     fn prune(&mut self) {
