@@ -135,8 +135,8 @@ pub struct PeerLink {
     pub queued_bytes: u64,
     /// Whether the connection could not be opened again, as after a change of a certificate or of a firewall.
     pub is_irreplaceable: bool,
-    /// Whether the other node has proved a former secret when it last connected or, for an outgoing connection, accepts
-    /// only such a secret. The connections of proxy-only nodes are listed only in that case.
+    /// Incoming: whether the other node has connected with a former secret. The connections of proxy-only nodes are
+    /// listed only in that case. Outgoing: whether the other node accepts only a former secret.
     pub has_old_secret: bool,
 }
 

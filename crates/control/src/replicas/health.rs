@@ -105,7 +105,7 @@ async fn poll_voters(node: &ControlPlane, replica: &Replica, transport: &PeerTra
 }
 
 /// How much of the data that a follower with `maxmemory-resident` still has to apply is expected to go to its disk.
-/// The rest counts against its memory, but takes at most half of that. So a follower that only lags makes no write fail.
+/// The backlog counts against at most half of the follower's free memory, so its lag alone makes no write fail.
 fn spilled_backlog_bytes(capacity_bytes: u64, data_bytes: u64, leader_bytes: u64) -> u64 {
     let free_bytes = capacity_bytes.saturating_sub(data_bytes);
     leader_bytes.saturating_sub(data_bytes).saturating_sub(RESIDENT_BACKLOG_BYTES.max(free_bytes / 2))

@@ -221,8 +221,8 @@ fn of_tls_files(node: &Service) -> Option<Problem> {
     Some(problem("certificate", text.to_owned(), advice))
 }
 
-/// A peer from which a restart would cut this node off, because the node would forget its former secret.
-/// `cluster-secret-old` prevents that.
+/// Reports a peer that has only this node's former secret. A restart forgets that secret, unless `cluster-secret-old`
+/// has it.
 pub(super) fn of_former_secret(node: &Service) -> Option<Problem> {
     let (text, advice) = match () {
         () if !node.config.current().cluster_secret_old.is_empty() => return None,
