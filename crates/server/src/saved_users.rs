@@ -111,5 +111,4 @@ pub(crate) async fn share_edits(node: &Node, config: &Config) {
     while config.has_user_edits() && node.share_user_edits().await.is_err() {
         tokio::time::sleep(RETRY_AFTER).await;
     }
-    config.record_initial_users();
 }

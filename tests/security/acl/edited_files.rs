@@ -141,10 +141,13 @@ fn a_changed_requirepass_replaces_the_password_from_acl_save() {
     write(&path, "");
     let mut server = Server::start_with_password("first", &["--aclfile", path.to_str().unwrap()]);
     run_all(&server, &["AUTH first", "ACL SETUSER default resetpass >saved", "ACL SAVE"]);
-    for (old, new) in [("first", "second"), ("second", "second"), ("second", "third")] {
-        server.replace_argument(old, new);
-        restart(&mut server, new);
+    let mut old = "first".to_owned();
+    // Each kill races with the start before it, which shares and saves the edit.
+    for new in (0..20).map(|round| format!("password{}", round / 2)) {
+        server.replace_argument(&old, &new);
+        restart(&mut server, &new);
         assert!(!logs_in(&server, "saved"));
+        old = new;
     }
 }
 

@@ -196,7 +196,7 @@ impl Config {
         });
     }
 
-    /// Records the lines that the files had at the start. Call it once the node has no edits.
+    /// Records the lines that the files had at the start. Call it once the node has no edits, and has saved its users.
     pub fn record_initial_users(&self) {
         self.change_record(|recorder| {
             recorder.unshared.clear();
@@ -238,7 +238,8 @@ impl Config {
         }
         let unchanged = recorder.encode();
         let record = &mut recorder.record;
-        recorder.unshared.retain(|name| !names.contains(name));
+        // A start needs an edit until the saved users include it, unless the change has replaced it.
+        recorder.unshared.retain(|name| !names.contains(name) || is_in_force(name, &self.shared.initial, &now));
         if let Some(files) = read() {
             let lines = lines_of(&files);
             let edited = record.changed_names(&lines);

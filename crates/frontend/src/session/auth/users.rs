@@ -195,7 +195,9 @@ async fn commit_users(
             if next.uses_requirepass() && next.default_user().needs_no_password() {
                 config.forget_default_line();
             }
-            // Otherwise a start after a crash would apply the edits again, and undo this change.
+            // Save the users FIRST. Otherwise a start after a crash would have neither the edits nor their result.
+            await_saved(config).await;
+            // Without the record, such a start would apply the edits again, and undo this change.
             config.record_initial_users();
             drop(sharing);
             control::users_are_everywhere(control, version + u64::from(is_news)).await;
