@@ -101,7 +101,7 @@ impl Access {
 
     /// Waits until the rules require this connection to close. Never returns for an encrypted connection.
     pub(crate) async fn forbids(&self, is_encrypted: bool) {
-        let mut rules = self.shared.rules.subscribe();
+        let mut rules = self.subscribe();
         // The wait cannot fail, because the sender lives as long as `self`.
         let _ = rules.wait_for(|rules| rules.needs_encryption && !is_encrypted).await;
     }

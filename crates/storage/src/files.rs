@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Once;
 use std::time::Duration;
@@ -46,6 +47,18 @@ pub fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>, Error> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(Error::from_io(path, source)),
     }
+}
+
+/// Writes the first byte of a file again, and syncs it. Blocks for as long as the disk hangs.
+///
+/// # Errors
+/// If the file is missing, or cannot be written.
+pub fn probe_disk(path: &Path) -> io::Result<()> {
+    let file = File::options().read(true).write(true).open(path)?;
+    let mut first = [0];
+    let length = file.read_at(&mut first, 0)?;
+    file.write_all_at(&first[..length], 0)?;
+    file.sync_data()
 }
 
 /// Syncs a directory, so that the creation, renaming or removal of its files is durable. Some FUSE and network file

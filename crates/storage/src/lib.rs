@@ -20,7 +20,7 @@
 //!   origin               tells whether the directory may be an older copy  origin.rs
 //!   spare, claimed       disk space reserved for the next start            reserve.rs
 //!   applying             the item in which the process has died            the crate `server`
-//!   cairn-spill          cold values; a cache that each start empties      spill.rs
+//!   cairn-spill          cold values; a cache that no start reads          spill.rs
 //!   saved-users          the ACL users that apply until the log is open    the crate `server`
 //!   configured-users     the ACL users that the configuration last had     the crate `config`
 //!   configured-settings  the same for directives                           the crate `config`
@@ -171,7 +171,7 @@ mod watchdog;
 mod writer;
 
 pub use error::Error;
-pub use files::{read_if_present, replace as replace_file};
+pub use files::{probe_disk, read_if_present, replace as replace_file};
 pub use foreign::{is_data_directory, is_reserved_name};
 pub use identity::{Identity, RECORD_BYTES_MAX};
 pub use notes::Notes;

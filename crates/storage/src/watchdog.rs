@@ -2,9 +2,9 @@
 //! and files that were deleted, moved or hidden by a mount. A process can still write to such files. It also repairs
 //! the small files that only a start reads.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -245,15 +245,10 @@ impl Watchdog {
         }
     }
 
-    /// Writes the first byte of the file `place` again, and syncs it.
+    /// Probes the disk with the file `place`.
     fn write_probe(&self, health: &DiskHealth) -> io::Result<()> {
         let began = now();
-        let written = OpenOptions::new().read(true).write(true).open(self.dir.join("place")).and_then(|file| {
-            let mut first = [0];
-            let length = file.read_at(&mut first, 0)?;
-            file.write_all_at(&first[..length], 0)?;
-            file.sync_data()
-        });
+        let written = files::probe_disk(&self.dir.join("place"));
         health.record_probe(now() - began);
         // The store reports a full disk in another way. The file is missing if the disk was full at the start.
         written.or_else(|error| match error.kind() {

@@ -28,9 +28,9 @@ pub(crate) async fn maybe_rescue(node: &Node, store: Option<&Store>, dir: &str) 
     let (copies, now_ms) = (node.last_copies(), SystemClock.wall_ms());
     let mut unsaved_count = copies.len();
     for (number, replica) in (1..).zip(&copies) {
-        let (name, keys) = match copies.len() {
-            1 => (format!("rescued-{now_ms}.rdb"), "All keys"),
-            _ => (format!("rescued-{now_ms}-{number}.rdb"), "The keys of one shard"),
+        let name = match copies.len() {
+            1 => format!("rescued-{now_ms}.rdb"),
+            _ => format!("rescued-{now_ms}-{number}.rdb"),
         };
         for folder in &folders {
             let path = folder.join(&name).display().to_string();
@@ -39,8 +39,8 @@ pub(crate) async fn maybe_rescue(node: &Node, store: Option<&Store>, dir: &str) 
                 continue;
             }
             tracing::error!(
-                "{cause}, and a copy of it may lack the last writes. {keys} are saved in {path}: to serve them, start \
-                 on an empty dir that has this file as dump.rdb, or import it"
+                "{cause}, and a copy of it may lack the last writes. The keys of its shard are saved in {path}: to serve \
+                 them, start on an empty dir that has this file as dump.rdb, or import it"
             );
             unsaved_count -= 1;
             break;

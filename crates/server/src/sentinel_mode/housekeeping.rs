@@ -2,9 +2,8 @@
 //!
 //! The work has a thread of its own, so a Sentinel whose disk hangs still answers its clients, and reports the fault.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io;
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -122,19 +121,10 @@ impl Worker {
         let mut faults = self.voters.faults(watched);
         let lost = crate::next_start::lost_masters(&self.config, watched);
         faults.extend(lost.iter().map(|master| (master.name.clone(), BAD_CONFIGURATION)));
-        if self.probe().is_err() {
+        if storage::probe_disk(&self.probed).is_err() {
             faults.extend(of_disk(watched));
         }
         faults
-    }
-
-    /// Writes the first byte of a file again, and syncs it.
-    fn probe(&self) -> io::Result<()> {
-        let file = OpenOptions::new().read(true).write(true).open(&self.probed)?;
-        let mut first = [0];
-        let length = file.read_at(&mut first, 0)?;
-        file.write_all_at(&first[..length], 0)?;
-        file.sync_data()
     }
 
     /// Writes the `sentinel` lines into the file when they have changed, as Redis's Sentinel does.
