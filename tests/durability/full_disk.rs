@@ -486,3 +486,30 @@ fn a_disk_without_inodes_is_a_problem() {
     fs::remove_dir_all(others).expect("they are ours");
     admin.await_well();
 }
+
+#[test]
+fn a_start_with_cold_values_needs_no_further_space() {
+    const COUNT: usize = 300;
+    let Some(mut server) = OnSmallDisk::start_as_or_skip(2 * DISK_MIB, &["--maxmemory-resident", "2mb"]) else {
+        return;
+    };
+    let (mut client, value) = (server.client(), vec![b'x'; 100_000]);
+    (0..COUNT).for_each(|number| assert_eq!(client.call(&[b"SET", key(number).as_bytes(), &value]), Value::ok()));
+    let spill_file = server.disk.join("cairn-spill");
+    let length = || fs::metadata(&spill_file).expect("it exists").len();
+    wait_for("cold values", || (length() > 27_000_000).then_some(()));
+    let before = fs::File::open(&spill_file).expect("it exists");
+    server.process.signal(Signal::KILL);
+    server.process.end();
+    // While this test has the file open, deleting it frees nothing. That stands for a program that takes all free space.
+    server.fill(8 << 20);
+    server.process = OnSmallDisk::launch(&server.namespace, &server.directory, server.port, &server.flags, false);
+    let mut client = server.client();
+    for number in 0..COUNT {
+        let reply = wait_for("the data", || {
+            Some(client.run(&format!("GET {}", key(number)))).filter(|reply| !reply.is_error("LOADING"))
+        });
+        assert!(reply.text().as_bytes() == value, "{number}");
+    }
+    assert_eq!(before.metadata().expect("it is open").nlink(), 1);
+}

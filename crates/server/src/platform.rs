@@ -125,7 +125,7 @@ pub(crate) fn start(
     // The node reports a damaged manifest when it starts.
     let held = LocalReplicas::from_manifest(&identity.record()).unwrap_or_default();
     start.open_crash_marker = open_crash_markers(&config.current().dir, &held, store.clone())?;
-    start.spill_store = Some(crate::spill::open(config)?);
+    start.spill_store = Some(crate::spill::open(config));
     start.record = Box::new(NodeManifest(identity));
     start.notes = Box::new(NodeNotes(store.notes()));
     start.log_store = DynLogStore::new(store.clone());

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::anyhow;
 use node::config::Config;
 use node::{Replay, SpillStats, SpillStore, SpilledBytes};
 use storage::{SpillFile, SpilledValue};
@@ -36,19 +36,17 @@ struct Store {
 struct Stored(SpilledValue);
 
 /// Opens the store in a data directory that this process has locked.
-pub(crate) fn open(config: &Config) -> anyhow::Result<Arc<dyn SpillStore>> {
-    let directory = &config.current().dir;
-    let (file, was_in_use) =
-        SpillFile::open(Path::new(directory)).with_context(|| format!("deleting the spill file in {directory}"))?;
+pub(crate) fn open(config: &Config) -> Arc<dyn SpillStore> {
+    let (file, was_in_use) = SpillFile::open(Path::new(&config.current().dir));
     CONFIG.get_or_init(|| config.clone());
     FILE.get_or_init(|| Arc::clone(&file));
-    Ok(Arc::new(Store { file, was_in_use, is_failing: AtomicBool::new(false) }))
+    Arc::new(Store { file, was_in_use, is_failing: AtomicBool::new(false) })
 }
 
-/// Deletes the previous process's file if the node has loaded its data without it. Otherwise warns if no limit is set.
+/// Frees what the node has not needed of the previous process's file. Warns if values are cold although no limit is set.
 pub(crate) fn after_loading(config: &Config) {
     let Some(file) = FILE.get() else { return };
-    if let Err(why) = file.delete_if_unused() {
+    if let Err(why) = file.release_unused() {
         tracing::warn!("{} cannot be deleted: {why}", file.path().display());
     }
     if file.write_count() > 0 && config.current().resident_bytes_max == 0 {
@@ -152,6 +150,8 @@ fn replace_process(file: &SpillFile, why: &io::Error) -> Infallible {
         || anyhow!("{failure}"),
         |config| {
             tracing::error!("{failure}. The server restarts, and loads its data from its snapshots and its log");
+            // The blocks of this file may be bad. If it stays, the next start overwrites it.
+            _ = SpillFile::clear(Path::new(&config.current().dir));
             restart::start(&config.run_time_changes())
         },
     );

@@ -1,8 +1,10 @@
 //! The spill file: the cold values of all shards of a node.
 //!
-//! It is a cache and never the truth. It is not synced, each start empties it, and only this process knows what is
-//! where (`spill/table.rs`). So it has no version. The checksums are in memory, so they also catch lost writes.
-//! Its existence tells a start that the data may not fit into the memory.
+//! It is a cache and never the truth. It is not synced, and only this process knows what is where (`spill/table.rs`).
+//! So it has no version. The checksums are in memory, so they also catch lost writes.
+//!
+//! Its existence tells a start that the data may not fit into the memory. The start overwrites the file in place, so that
+//! no other program can take the disk space that it needs.
 //!
 //! Values are appended to a block in memory, and a full block is written at once. Compaction moves the live values out
 //! of sparse blocks and out of the last block, and the file is then truncated.
@@ -14,9 +16,9 @@ mod tests;
 use std::fs::{self, File};
 use std::io;
 use std::num::NonZeroU64;
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -26,6 +28,7 @@ use rustix::fs::{Advice, fadvise};
 use self::table::{BLOCK_BYTES, Extent, ExtentId, Table};
 
 const NAME: &str = "cairn-spill";
+const MODE: u32 = 0o600;
 /// With this many blocks that wait for [`SpillFile::flush`], no further value is taken.
 const UNWRITTEN_BLOCKS_MAX: usize = 32;
 /// The most blocks that one call of [`SpillFile::compact`] empties.
@@ -42,6 +45,8 @@ pub struct SpillFile {
     writing: Mutex<()>,
     /// The length of the file. It changes only under `writing`.
     length_bytes: AtomicU64,
+    /// The file keeps the length that the previous process has left, until [`Self::release_unused`].
+    keeps_length: AtomicBool,
     /// The block around which the file was last read ahead.
     ahead_block: AtomicU64,
     counters: Counters,
@@ -62,34 +67,33 @@ pub struct SpilledValue {
 
 impl SpillFile {
     /// Opens the file in a data directory, which the caller must have locked. Also returns whether one existed.
-    ///
-    /// # Errors
-    /// If the file of an earlier process cannot be deleted.
-    pub fn open(directory: &Path) -> io::Result<(Arc<Self>, bool)> {
-        let existed = Self::clear(directory)?;
-        Ok((Self::with(directory.join(NAME), OnceLock::new()), existed))
+    pub fn open(directory: &Path) -> (Arc<Self>, bool) {
+        let spill = Self::with(directory.join(NAME), OnceLock::new());
+        let existed = spill.path.exists();
+        spill.keeps_length.store(existed, Relaxed);
+        (spill, existed)
     }
 
-    /// Empties the file that an earlier process has left. Returns whether there was one.
+    /// Replaces the file in this directory with an empty one, if there is one.
     ///
     /// # Errors
     /// If the file cannot be deleted.
-    pub fn clear(directory: &Path) -> io::Result<bool> {
+    pub fn clear(directory: &Path) -> io::Result<()> {
         let path = directory.join(NAME);
-        let existed = remove(&path)?;
-        if existed {
-            // This start may be interrupted, so the next one needs the name too. A full disk must not prevent a start.
-            _ = create(&path);
+        if remove(&path)? {
+            // The next start needs the name.
+            create(&path)?;
         }
-        Ok(existed)
+        Ok(())
     }
 
-    /// Deletes the file if this process has not written to it.
+    /// Lets compaction shorten the file of the previous process. Deletes the file if this process has not written to it.
     ///
     /// # Errors
     /// If the file cannot be deleted.
-    pub fn delete_if_unused(&self) -> io::Result<()> {
+    pub fn release_unused(&self) -> io::Result<()> {
         let _writing = self.writing.lock();
+        self.keeps_length.store(false, Relaxed);
         if self.file.get().is_none() {
             remove(&self.path)?;
         }
@@ -107,8 +111,17 @@ impl SpillFile {
     }
 
     fn with(path: PathBuf, file: OnceLock<File>) -> Arc<Self> {
-        let (table, writing, length_bytes, counters) = Default::default();
-        Arc::new(Self { path, file, table, writing, length_bytes, ahead_block: u64::MAX.into(), counters })
+        let (table, writing, length_bytes, keeps_length, counters) = Default::default();
+        Arc::new(Self {
+            path,
+            file,
+            table,
+            writing,
+            length_bytes,
+            keeps_length,
+            ahead_block: u64::MAX.into(),
+            counters,
+        })
     }
 
     /// Where the file is.
@@ -154,8 +167,8 @@ impl SpillFile {
         loop {
             let Some((block, bytes)) = self.table.lock().next_unwritten() else { return Ok(()) };
             if self.file.get().is_none() {
-                remove(&self.path)?;
-                let file = create(&self.path)?;
+                let (file, length_bytes) = reopen_or_create(&self.path)?;
+                self.length_bytes.store(length_bytes, Relaxed);
                 self.file.get_or_init(|| file);
             }
             self.opened().write_all_at(&bytes, position(block, 0))?;
@@ -185,7 +198,8 @@ impl SpillFile {
         let mut table = self.table.lock();
         let (needed_bytes, is_too_long) = (position(table.block_count(), 0), table.next_to_compact().is_some());
         drop(table);
-        if needed_bytes < self.length_bytes() && self.opened().set_len(needed_bytes).is_ok() {
+        let may_shrink = needed_bytes < self.length_bytes() && !self.keeps_length.load(Relaxed);
+        if may_shrink && self.opened().set_len(needed_bytes).is_ok() {
             self.length_bytes.store(needed_bytes, Relaxed);
         }
         Ok(is_too_long)
@@ -281,8 +295,23 @@ fn remove(path: &Path) -> io::Result<bool> {
     }
 }
 
+/// Returns the file and its length. A file that is shared with another name or user is replaced.
+fn reopen_or_create(path: &Path) -> io::Result<(File, u64)> {
+    let is_own = |found: &fs::Metadata| found.is_file() && found.nlink() == 1 && found.mode() & 0o777 == MODE;
+    let own = fs::symlink_metadata(path).ok().filter(is_own);
+    if let Some(reopened) = own.and_then(|found| Some((open(path, false).ok()?, found.len()))) {
+        return Ok(reopened);
+    }
+    remove(path)?;
+    Ok((create(path)?, 0))
+}
+
 fn create(path: &Path) -> io::Result<File> {
-    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(path)?;
+    open(path, true)
+}
+
+fn open(path: &Path, is_new: bool) -> io::Result<File> {
+    let file = File::options().read(true).write(true).create_new(is_new).mode(MODE).open(path)?;
     // Values are read at random, so the kernel must not read their neighbours by itself.
     _ = fadvise(&file, 0, None, Advice::Random);
     Ok(file)

@@ -12,7 +12,7 @@ impl Fixture {
     fn new() -> Self {
         let directory = TestDir::new();
         fs::create_dir(directory.data()).unwrap();
-        let (file, _) = SpillFile::open(&directory.data()).unwrap();
+        let (file, _) = SpillFile::open(&directory.data());
         Self { file, values: Vec::new(), state: 1, _directory: directory }
     }
 
@@ -65,7 +65,7 @@ fn a_read_follows_a_value_that_compaction_moves() {
     let mut spill = Fixture::new();
     (0..2000).for_each(|_| spill.add());
     let kept: Vec<_> = spill.values.drain(..).step_by(4).collect();
-    let is_over = std::sync::atomic::AtomicBool::new(false);
+    let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while !is_over.load(Relaxed) {
@@ -106,17 +106,30 @@ fn values_stay_readable_while_the_file_cannot_be_written() {
 }
 
 #[test]
-fn starts_find_the_file_until_one_has_not_needed_it() {
+fn a_start_keeps_the_space_of_the_file_until_it_has_loaded_its_data() {
     let spill = Fixture::new();
-    let open = || SpillFile::open(spill.file.path().parent().unwrap()).unwrap();
+    let open = || SpillFile::open(spill.file.path().parent().unwrap());
+    let blocks = || fs::metadata(spill.file.path()).unwrap().len() / BLOCK_BYTES as u64;
+    let fill = |file: &Arc<SpillFile>, block_count: u8| {
+        let bytes = vec![block_count; usize::from(block_count) * BLOCK_BYTES];
+        let value = file.write(&bytes).unwrap();
+        file.flush().unwrap();
+        file.compact().unwrap();
+        assert!(value.read().unwrap() == bytes);
+        value
+    };
     let (first, existed) = open();
     assert!(!existed);
-    let _value = first.write(&vec![1; 2 * BLOCK_BYTES]).unwrap();
-    first.flush().unwrap();
-    first.delete_if_unused().unwrap();
-    assert!(open().1);
-    let (third, existed) = open();
-    assert!(existed && fs::metadata(third.path()).unwrap().len() == 0);
-    third.delete_if_unused().unwrap();
-    assert!(!open().1);
+    let _value = fill(&first, 20);
+    first.release_unused().unwrap();
+
+    let (second, existed) = open();
+    let _value = fill(&second, 2);
+    assert_eq!((existed, blocks()), (true, 20));
+    second.release_unused().unwrap();
+    second.compact().unwrap();
+    assert_eq!(blocks(), 3);
+
+    open().0.release_unused().unwrap();
+    assert!(!open().1, "a start that has not needed the file deletes it");
 }
