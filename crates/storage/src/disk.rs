@@ -25,7 +25,7 @@ pub(crate) use self::recovery::{Recovered, classify_error, is_in_sync, open_as_i
 use self::spares::{Spares, UNPINNED_MIN};
 use self::tree::SharedTree;
 pub(crate) use self::tree::TreeReader;
-use crate::journal::{Journal, Pins, Record, Relocation};
+use crate::journal::{Journal, Pins, Record, Relocation, Samples};
 use crate::reserve::Reserve;
 use crate::sled_thread::{SledThread, UnappliedRecords};
 use crate::trial::CopyRequest;
@@ -166,11 +166,22 @@ impl Disk {
         self.is_turn_requested = self.journal.at() > 0;
     }
 
+    /// The places of the journal that the watchdog reads back.
+    pub(crate) fn journal_samples(&self) -> Arc<Samples> {
+        Arc::clone(&self.journal.samples)
+    }
+
     /// See [`Journal::replace_lost_segments`].
     pub(crate) fn replace_lost_segments(&mut self) -> Option<Error> {
         let damage = self.journal.replace_lost_segments();
         self.journal.set_foreign_files_aside();
-        damage.inspect(|_| self.request_turn())
+        damage
+    }
+
+    /// Makes sure that a start needs none of the journal's records so far. It still needs their payloads.
+    pub(crate) fn abandon_records(&mut self) -> io::Result<()> {
+        self.request_turn();
+        self.complete_checkpoint()
     }
 
     fn append(&mut self, mut record: Record) -> io::Result<()> {

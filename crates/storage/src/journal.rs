@@ -27,6 +27,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
@@ -37,11 +38,13 @@ mod blocks;
 mod payloads;
 mod record;
 mod replay;
+mod samples;
 mod segments;
 
 pub(crate) use payloads::PayloadReader;
 pub(crate) use record::{Change, Record, changes, is_long};
 pub(crate) use replay::{each_recent, refuse_hole, replay};
+pub(crate) use samples::Samples;
 pub(crate) use segments::{Pins, Relocation, Segments};
 
 /// The segments below this number always exist.
@@ -65,6 +68,7 @@ pub(crate) struct Journal {
     /// It shrinks again when nothing needs it.
     file_bytes: u64,
     pub(crate) segments: Segments,
+    pub(crate) samples: Arc<Samples>,
     /// The number and the file of the segment that is being written; `None` before the first record.
     current: Option<(u32, File)>,
     writer: blocks::Writer,
@@ -90,9 +94,12 @@ impl Journal {
     /// Continues after record `last`, which sled must have synced. Segments without `pins` will be overwritten. The
     /// start number `start` must be larger than in any earlier call, and sled must have stored it.
     pub(crate) fn begin(dir: &Path, file_bytes: u64, (last, start): (u64, u64), pins: Pins) -> Result<Self, Error> {
+        let samples = Arc::new(Samples::new(dir.to_path_buf()));
+        pins.last_payloads().for_each(|payload| samples.add(payload));
         let mut journal = Self {
             dir: dir.to_path_buf(),
             file_bytes,
+            samples,
             segments: Segments::new(list(dir)?, pins, file_bytes),
             current: None,
             writer: blocks::Writer::new(),
@@ -172,7 +179,9 @@ impl Journal {
         let (number, (segment, file)) = (self.next, self.current.as_ref().expect("a turn has begun"));
         record.seal(self.generation, number, (*segment, self.writer.at()));
         self.unsynced.get_or_insert_with(|| (self.writer.at(), number));
+        let sample = record.sample(*segment, self.writer.at());
         self.writer.append(file, record.pieces())?;
+        self.samples.add(sample);
         self.next += 1;
         self.segments.written(number, self.writer.at());
         for (group, entry) in record.take_payloads() {
@@ -239,6 +248,7 @@ impl Journal {
         let Some((segment, _)) = last else { return Ok(None) };
         let path = path_of(&self.dir, segment);
         let file = File::open(&path)?;
+        self.samples.forget(segment);
         fs::remove_file(&path)?;
         self.segments.remove(segment);
         Ok(Some(file))
@@ -262,6 +272,7 @@ impl Journal {
             {
                 continue;
             }
+            self.samples.forget(segment);
             let mut replace = || {
                 let file = OpenOptions::new().write(true).create(true).truncate(false).open(&path)?;
                 file.set_len(length).and_then(|()| file.sync_all())?;
@@ -298,8 +309,9 @@ impl Journal {
         }
     }
 
-    /// Extends or truncates a reusable segment from `length` to the normal size.
+    /// Prepares a reusable segment for its next turn: extends or truncates it from `length` to the normal size.
     fn resize(&mut self, segment: u32, length: u64) -> io::Result<()> {
+        self.samples.forget(segment);
         if length == self.file_bytes {
             return Ok(());
         }

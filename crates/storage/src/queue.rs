@@ -28,6 +28,8 @@ pub(crate) enum Work {
     Refresh,
     /// Looks for segments of the journal that another program has added, truncated, replaced or deleted.
     CheckSegments,
+    /// Stop relying on the journal's records, because another program has overwritten some.
+    RepairJournal,
     /// Opens sled again if one of its own threads has found the disk full.
     CheckSled,
     /// Passes the request on to the thread `sled`.

@@ -79,7 +79,8 @@ fn scan_entries(disk: &Recovered, groups: &mut BTreeMap<GroupId, ScannedGroup>) 
                     *scanned = Err(format!("entry {index}: {why}"))
                 }
                 Some(Err(error)) => return Err(Error::from_io(&disk.journal_dir, error)),
-                _ => (),
+                Some(Ok(())) => pins.record_read(pointer),
+                None => (),
             }
         }
         let Ok(state) = scanned else { continue };

@@ -103,6 +103,7 @@ impl Store {
             durability: Mutex::default(),
             may_upgrade: AtomicBool::new(false),
             health: DiskHealth::default(),
+            samples: disk.journal_samples(),
             watchdog: std::sync::OnceLock::new(),
             damage: KnownDamage::default(),
             on_sync: std::sync::OnceLock::new(),

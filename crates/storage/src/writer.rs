@@ -27,7 +27,7 @@ use crate::damage::KnownDamage;
 use crate::disk::Disk;
 use crate::files_thread::FilesThread;
 use crate::group::{GroupState, Plan};
-use crate::journal::Record;
+use crate::journal::{Record, Samples};
 use crate::keys::{self, KeyKind};
 use crate::marks::{GROUPS_MAX, Marks};
 use crate::queue::{Queue, ROUND_CHANGES_MAX, Work};
@@ -61,6 +61,7 @@ pub(crate) struct Shared {
     /// read during which it stays the same has seen a stable log.
     pub(crate) invalidations: AtomicU64,
     pub(crate) health: DiskHealth,
+    pub(crate) samples: Arc<Samples>,
     pub(crate) watchdog: OnceLock<Watchdog>,
     pub(crate) damage: KnownDamage,
     /// Gets the duration of each round that syncs.
@@ -77,7 +78,8 @@ impl Shared {
     }
 
     /// Records that any entry of any group may be damaged. Each group then replaces its log by a snapshot.
-    fn record_damaged_logs(&self, error: &io::Error) {
+    pub(crate) fn record_damaged_logs(&self, error: &io::Error) {
+        tracing::error!("{error}. Snapshots now replace the logs");
         let last = |(group, state): (&GroupId, &Result<GroupState, _>)| {
             Some((*group, state.as_ref().ok()?.range().next_back()?))
         };
@@ -241,7 +243,8 @@ impl Writer {
                 }
             }
             // Opening a file again would fail, and end the node.
-            Work::Refresh | Work::CheckSegments if self.shared.watchdog.get().is_some_and(Watchdog::cannot_reopen) => {}
+            Work::Refresh | Work::CheckSegments | Work::RepairJournal
+                if self.shared.watchdog.get().is_some_and(Watchdog::cannot_reopen) => {}
             Work::Refresh => {
                 round.marks_first = true;
                 self.disk.request_turn();
@@ -249,8 +252,11 @@ impl Writer {
             Work::CheckSegments => {
                 if let Some(damage) = self.disk.replace_lost_segments() {
                     self.shared.record_damaged_logs(&damage.into());
+                    self.take(Work::RepairJournal, round);
                 }
             }
+            Work::RepairJournal if self.failed.is_some() => {}
+            Work::RepairJournal => self.disk.abandon_records().unwrap_or_else(|error| self.fail(&error)),
             Work::CheckSled if self.failed.is_some() => {}
             Work::CheckSled => self.disk.check_sled().unwrap_or_else(|error| self.fail(&error)),
             Work::CopySled(request) => self.disk.copy_sled(request),

@@ -184,7 +184,7 @@ impl Buffer {
         Self { start: address.next_multiple_of(BLOCK_BYTES) - address, bytes }
     }
 
-    fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.bytes.len() - BLOCK_BYTES
     }
 

@@ -15,6 +15,7 @@ const WINDOW_BYTES: usize = 256 << 10;
 /// Reads payloads. It buffers parts of a segment, so it may miss payloads that are written after its creation.
 pub(crate) struct PayloadReader {
     dir: PathBuf,
+    window_bytes: usize,
     window: Option<Window>,
 }
 
@@ -30,7 +31,12 @@ struct Window {
 impl PayloadReader {
     /// Creates a reader for the journal in `dir`.
     pub(crate) fn new(dir: &Path) -> Self {
-        Self { dir: dir.to_path_buf(), window: None }
+        Self { dir: dir.to_path_buf(), window_bytes: WINDOW_BYTES, window: None }
+    }
+
+    /// Creates a reader for short pieces that lie far apart.
+    pub(super) fn for_samples(dir: &Path) -> Self {
+        Self { window_bytes: BLOCK_BYTES, ..Self::new(dir) }
     }
 
     /// Passes a payload to `take`, piece by piece. The pieces are valid only if the call succeeds.
@@ -46,7 +52,7 @@ impl PayloadReader {
         let window = match self.window.take().filter(|window| window.segment == segment) {
             Some(window) => window,
             None => match blocks::open_to_read(&path_of(&self.dir, segment)) {
-                Ok(file) => Window { segment, file, buffer: Buffer::new(WINDOW_BYTES), offset: 0, length: 0 },
+                Ok(file) => Window { segment, file, buffer: Buffer::new(self.window_bytes), offset: 0, length: 0 },
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     return Err(damaged("is missing with the file"));
                 }
@@ -73,7 +79,8 @@ impl Window {
     fn bytes_at(&mut self, offset: u64) -> io::Result<&[u8]> {
         if !(self.offset..self.offset + self.length as u64).contains(&offset) {
             (self.offset, self.length) = (offset - offset % BLOCK_BYTES as u64, 0);
-            self.length = self.file.read_at(self.buffer.blocks(WINDOW_BYTES), self.offset)?;
+            let window_bytes = self.buffer.len();
+            self.length = self.file.read_at(self.buffer.blocks(window_bytes), self.offset)?;
         }
         let skipped = usize::try_from(offset - self.offset).expect("the offset is in the window");
         Ok(self.buffer.blocks(self.length).get(skipped..).unwrap_or_default())

@@ -124,6 +124,11 @@ impl Record {
         self.bytes[..4].copy_from_slice(&hasher.finalize().to_le_bytes());
     }
 
+    /// The header of a sealed record, as a sample of the segment in which it lies at this offset.
+    pub(super) fn sample(&self, segment: u32, offset: u64) -> Pointer {
+        Pointer { segment, offset, length: HEAD_BYTES, checksum: crc32fast::hash(&self.bytes[..HEAD_BYTES]) }
+    }
+
     /// The bytes of the record, in pieces.
     pub(super) fn pieces(&self) -> impl Iterator<Item = &[u8]> {
         let separator = self.has_pointers().then_some(&[PAYLOADS_FOLLOW][..]);

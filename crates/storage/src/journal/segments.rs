@@ -8,6 +8,8 @@ use std::ops::Range;
 
 use raft::GroupId;
 
+use crate::keys::Pointer;
+
 /// The pinned segments may waste as many bytes as their payloads have, or this many segments if that is more.
 const WASTED_SEGMENTS_MAX: u64 = 8;
 
@@ -22,15 +24,29 @@ struct Span {
 
 /// The pinned segments, with the entries that pin them.
 #[derive(Debug, Default)]
-pub(crate) struct Pins(BTreeMap<u32, BTreeMap<GroupId, Span>>);
+pub(crate) struct Pins {
+    spans: BTreeMap<u32, BTreeMap<GroupId, Span>>,
+    /// The last payload that a start has found in each segment.
+    last_payloads: BTreeMap<u32, Pointer>,
+}
 
 impl Pins {
     /// Records that an entry has its payload in `segment`.
     pub(crate) fn add(&mut self, segment: u32, group: GroupId, index: u64, bytes: u64) {
-        let spans = self.0.entry(segment).or_default();
+        let spans = self.spans.entry(segment).or_default();
         let span = spans.entry(group).or_insert(Span { indexes: index..index + 1, bytes: 0 });
         span.indexes = span.indexes.start.min(index)..span.indexes.end.max(index + 1);
         span.bytes += bytes;
+    }
+
+    /// Records a payload that a start has read without an error.
+    pub(crate) fn record_read(&mut self, payload: Pointer) {
+        let last = self.last_payloads.entry(payload.segment).or_insert(payload);
+        *last = std::cmp::max_by_key(*last, payload, |payload| payload.offset);
+    }
+
+    pub(super) fn last_payloads(&self) -> impl Iterator<Item = Pointer> {
+        self.last_payloads.values().copied()
     }
 }
 
@@ -74,7 +90,7 @@ impl Segments {
         let segments: BTreeMap<_, _> =
             files.into_iter().map(|(number, file_bytes)| (number, Segment { file_bytes, last_record: 0 })).collect();
         // A group that points to a missing file is damaged, and the scan has reported that.
-        pins.0.retain(|number, _| segments.contains_key(number));
+        pins.spans.retain(|number, _| segments.contains_key(number));
         let (current, sparsest, unreadable) = (None, None, BTreeSet::new());
         let mut all = Self {
             segments,
@@ -97,11 +113,11 @@ impl Segments {
 
     /// How many segments are not pinned.
     pub(crate) fn unpinned_count(&self) -> usize {
-        self.segments.len() - self.pins.0.len()
+        self.segments.len() - self.pins.spans.len()
     }
 
     fn unpinned(&self) -> impl DoubleEndedIterator<Item = (u32, Segment)> {
-        let is_unpinned = |number: &u32| Some(*number) != self.current && !self.pins.0.contains_key(number);
+        let is_unpinned = |number: &u32| Some(*number) != self.current && !self.pins.spans.contains_key(number);
         self.segments.iter().map(|(number, segment)| (*number, *segment)).filter(move |(number, _)| is_unpinned(number))
     }
 
@@ -146,7 +162,7 @@ impl Segments {
     /// Releases the payloads of a group's entries before the index `end`: in one segment, or in all. The change that
     /// makes them unnecessary must be durable.
     pub(crate) fn release(&mut self, only: Option<u32>, group: GroupId, end: u64) {
-        self.pins.0.retain(|number, spans| {
+        self.pins.spans.retain(|number, spans| {
             if let Some(span) = spans.get_mut(&group).filter(|_| only.is_none_or(|only| only == *number)) {
                 span.indexes.start = span.indexes.start.max(end);
             }
@@ -170,7 +186,7 @@ impl Segments {
     /// The entries to relocate next; `None` while the pinned segments waste little space.
     pub(crate) fn relocation(&self) -> Option<Relocation> {
         let segment = self.sparsest?;
-        let (group, span) = self.pins.0.get(&segment)?.first_key_value()?;
+        let (group, span) = self.pins.spans.get(&segment)?.first_key_value()?;
         Some(Relocation { segment, group: *group, indexes: span.indexes.clone() })
     }
 
@@ -189,9 +205,9 @@ impl Segments {
     fn review(&mut self) {
         let last_unpinned = self.unpinned().map(|(_, segment)| segment.last_record).max();
         self.wants_checkpoint = last_unpinned > Some(self.checkpoint);
-        self.unreadable.retain(|number| self.pins.0.contains_key(number));
+        self.unreadable.retain(|number| self.pins.spans.contains_key(number));
         let is_movable = |number: &u32| Some(*number) != self.current && !self.unreadable.contains(number);
-        let finished = self.pins.0.iter().filter(|(number, _)| is_movable(number));
+        let finished = self.pins.spans.iter().filter(|(number, _)| is_movable(number));
         let sizes = finished.map(|(number, spans)| {
             (*number, spans.values().map(|span| span.bytes).sum::<u64>(), self.segments[number].file_bytes)
         });

@@ -1,6 +1,6 @@
 //! Notices files that another program has truncated, deleted or overwritten, and starts their repair or
 //! their verification. The watchdog's thread runs this. Only a check finds bytes that the disk has changed, or that
-//! were overwritten in the middle of the journal or of sled's file.
+//! were overwritten between the samples of the journal, or in the middle of sled's file.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -87,6 +87,11 @@ impl FileWatch {
         // The log thread adds, shrinks and removes segments too, so only that thread can tell damage.
         if self.segments != segments_before || before.keys().any(|path| is_segment(path) && has_shrunk(path)) {
             let _stopping = shared.queue.push(Work::CheckSegments);
+        }
+        if let Some(damage) = shared.samples.verify() {
+            // Queue this FIRST, so that it is done before a snapshot ends the report of the damage.
+            let _stopping = shared.queue.push(Work::RepairJournal);
+            shared.record_damaged_logs(&damage.into());
         }
         if has_shrunk(&self.dir.join("marks")) {
             let _stopping = shared.queue.push(Work::Refresh);
