@@ -15,7 +15,9 @@ pub(crate) struct InfoFields {
     /// `master_replid`, which identifies the data set. It stays the same when another server becomes the master.
     pub(crate) data_id: String,
     pub(crate) term: u64,
+    /// Also set for a superseded master, whose data is still its own although it calls itself a replica.
     pub(crate) is_master: bool,
+    pub(crate) is_superseded_master: bool,
     pub(crate) is_cairn: bool,
     /// The master that the server follows.
     pub(crate) master: Address,
@@ -57,6 +59,7 @@ impl InfoFields {
                 "master_replid" => value.clone_into(&mut fields.data_id),
                 "raft_term" => fields.term = number(),
                 "role" => fields.is_master = value == "master",
+                "cairn_superseded_master" => (fields.is_master, fields.is_superseded_master) = (true, true),
                 "server_name" => fields.is_cairn = value == "cairn",
                 "master_host" => value.clone_into(&mut fields.master.0),
                 "master_port" => fields.master.1 = value.parse().unwrap_or_default(),

@@ -281,12 +281,14 @@ impl Observations {
         let Some(of) = self.masters.get_mut(name) else { return };
         let Some(server) = of.servers.get_mut(at) else { return };
         (server.heard_ms, server.is_gone) = (now_ms, false);
+        let parsed = info.map(InfoFields::parse);
+        let is_master = is_master || parsed.as_ref().unwrap_or(&server.fields).is_superseded_master;
         if server.fields.is_master != is_master || server.role_since_ms == 0 {
             (server.fields.is_master, server.role_since_ms) = (is_master, now_ms);
         }
         let mut found = Vec::new();
-        if let Some(info) = info {
-            server.fields = InfoFields::parse(info);
+        if let Some((info, parsed)) = info.zip(parsed) {
+            server.fields = parsed;
             server.is_hidden &= server.fields.data_id != of.data_id;
             (server.last_info_ms, server.info) = (now_ms, info.to_owned());
             found.clone_from(&server.fields.replicas);

@@ -14,10 +14,13 @@ use crate::service::Service;
 pub(crate) struct Replication {
     offset: u64,
     role: Role,
-    /// `replica-priority`; 0 if replication from another server has halted or a check has fenced the replica, so that
-    /// no Sentinel counts on this server.
+    /// `replica-priority`; 0 if replication from another server has halted, or if the replica is fenced or superseded,
+    /// so that no Sentinel counts on this server.
     priority: u32,
     is_announced: bool,
+    /// The server leads its own shard, but another one has superseded it. It shows itself as a replica without a master,
+    /// so that load balancers send it no clients.
+    is_superseded_master: bool,
 }
 
 enum Role {
@@ -42,6 +45,11 @@ struct Replica {
 
 /// Whether a node calls itself a master.
 pub(crate) fn is_master(node: &Service) -> bool {
+    leads_own_data(node) && node.control.superseded_by().is_none()
+}
+
+/// Whether a node would be a master if no other server had superseded it.
+pub(super) fn leads_own_data(node: &Service) -> bool {
     let home = node.control.home();
     home.leads()
         && node.replication.following.source().is_none()
@@ -75,6 +83,7 @@ impl Replication {
             role: Role::Master(Vec::new(), Vec::new()),
             priority: 0,
             is_announced: true,
+            is_superseded_master: false,
         }
     }
 
@@ -82,14 +91,17 @@ impl Replication {
     pub(crate) fn of(node: &Service, transport: Transport) -> Self {
         let (home, status) = (node.control.home(), node.control.home().status());
         let (is_halted, settings) = (node.halt_reason().is_some(), node.config.current());
-        let priority = if is_halted || home.shard.checks.is_fenced() { 0 } else { settings.replication.priority };
+        let is_superseded = node.control.superseded_by().is_some();
+        let is_unfit = is_halted || is_superseded || home.shard.checks.is_fenced();
+        let priority = if is_unfit { 0 } else { settings.replication.priority };
+        let is_superseded_master = is_superseded && leads_own_data(node);
         let is_announced = node.control.profile(node.control.id()).is_announced;
         if let Some(source) = node.replication.following.source() {
             let progress = source.progress();
             let silent_seconds = Some(node.clock.wall_ms().saturating_sub(progress.changed_ms) / 1000);
             let (master, is_up, copying) = (Some(source.address.to_string()), progress.is_up, progress.copying);
             let role = Role::Slave { master, is_up: is_up && !is_halted, silent_seconds, copying };
-            return Self { offset: progress.offset, role, priority, is_announced };
+            return Self { offset: progress.offset, role, priority, is_announced, is_superseded_master };
         }
         // After taking over from its source, the node refuses writes until a log entry has ended the replication. Until
         // then it is not a master.
@@ -107,7 +119,7 @@ impl Replication {
             let is_up = master.is_some() && home.is_in_touch();
             Role::Slave { master, is_up, silent_seconds: home.silent_seconds(), copying: None }
         };
-        Self { offset: status.applied.map_or(0, |id| id.index), role, priority, is_announced }
+        Self { offset: status.applied.map_or(0, |id| id.index), role, priority, is_announced, is_superseded_master }
     }
 
     /// Writes the reply to ROLE.
@@ -167,11 +179,12 @@ impl Replication {
                 let down = if *is_up { String::new() } else { format!("master_link_down_since_seconds:{silent}\r\n") };
                 let (offset, priority, announced) = (self.offset, self.priority, u8::from(self.is_announced));
                 let (is_copying, copied) = (u8::from(copying.is_some()), copying.map(copied).unwrap_or_default());
+                let superseded = if self.is_superseded_master { "cairn_superseded_master:1\r\n" } else { "" };
                 format!(
                     "role:slave\r\nmaster_host:{host}\r\nmaster_port:{port}\r\nmaster_link_status:{state}\r\n\
                      master_last_io_seconds_ago:{last_io}\r\nmaster_sync_in_progress:{is_copying}\r\n{copied}{down}slave_read_repl_offset:{offset}\r\n\
                      slave_repl_offset:{offset}\r\nslave_priority:{priority}\r\nslave_read_only:1\r\n\
-                     replica_announced:{announced}\r\nconnected_slaves:0\r\n"
+                     replica_announced:{announced}\r\n{superseded}connected_slaves:0\r\n"
                 )
             }
         }
@@ -200,7 +213,9 @@ mod tests {
 
     #[test]
     fn an_ipv6_host_has_no_brackets() {
-        let lines = |role| Replication { offset: 0, role, priority: 100, is_announced: true }.lines();
+        let lines = |role| {
+            Replication { offset: 0, role, priority: 100, is_announced: true, is_superseded_master: false }.lines()
+        };
         for address in ["[::1]:7000", "::1:7000"] {
             let replica = Replica { address: address.to_owned(), offset: 0, silent_seconds: 0 };
             assert!(lines(Role::Master(vec![replica], Vec::new())).contains("slave0:ip=::1,port=7000,"));

@@ -9,7 +9,7 @@ use resp::ErrorLine;
 use topology::{Mark, View, ViewNode};
 
 use crate::not_done::error_line;
-use crate::replication::roles::is_master;
+use crate::replication::roles::leads_own_data;
 use crate::service::Service;
 
 /// The channel on a master to which each of its Sentinels subscribes.
@@ -51,7 +51,7 @@ impl Service {
             return None;
         }
         self.replication.sentinel_hellos.record(message, self.clock.monotonic_ns());
-        if !is_master(self) {
+        if !leads_own_data(self) {
             return None;
         }
         // Sentinels treat the sender of a hello message as another Sentinel and contact it. So this node sends one only
@@ -145,7 +145,7 @@ impl Service {
     fn only_master(&self) -> Master {
         let (home, status) = (self.control.home(), self.control.home().status());
         let is_shown = |member: &&raft::Member| !member.is_vote_only;
-        let leads = is_master(self);
+        let leads = leads_own_data(self);
         // Do not show a newly elected leader before it can take writes.
         let is_ready = |leader: &&raft::Member| {
             let is_other = leader.node != self.control.id();
