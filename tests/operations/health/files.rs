@@ -159,6 +159,24 @@ fn an_older_copy_over_the_open_files_is_noticed_without_a_check() {
 }
 
 #[test]
+fn an_older_copy_inside_the_journal_files_is_noticed_without_a_check() {
+    let (mut server, admin) = alone("");
+    let mut client = server.client();
+    assert_eq!(client.run("INCR count"), Value::Integer(1));
+    let paths = ["journal/0", "journal/1"].map(|name| data(&server).join(name));
+    let older = paths.each_ref().map(|path| fs::read(path).unwrap());
+    (2..300).for_each(|count| assert_eq!(client.run("INCR count"), Value::Integer(count)));
+    let overwrite = |(path, bytes): (_, Vec<u8>)| File::options().write(true).open(path)?.write_all(&bytes);
+    paths.iter().zip(older).try_for_each(overwrite).unwrap();
+    assert_eq!(client.run("INCR count"), Value::Integer(300));
+    wait_for("the report", || server.process().output().contains("another program has written").then_some(()));
+    admin.await_well();
+    server.kill();
+    server.restart();
+    assert_eq!(server.client().run("GET count").text(), "300");
+}
+
+#[test]
 fn files_that_only_a_start_reads_are_renewed() {
     let (mut server, admin) = alone("");
     assert_eq!(server.client().run("SET early 1"), Value::ok());
@@ -316,8 +334,9 @@ fn a_check_says_which_file_it_has_not_verified() {
     cap_tightly(&mut server);
     // INFO makes the node measure its memory.
     server.client().run("INFO memory");
-    admin.says("check", 0, "not all files were verified");
-    assert_eq!(admin.json("check")["omissions"].as_array().map(Vec::len), Some(1));
+    admin.says("check", 5, "not all files were verified");
+    let result: serde_json::Value = serde_json::from_str(&admin.run("--json check").1).unwrap();
+    assert_eq!(result["omissions"].as_array().map(Vec::len), Some(1));
     admin.await_status(0, "has not verified that raft/db opens, because the node has too little free memory");
 }
 

@@ -24,7 +24,7 @@ impl Operator {
         result.omissions = self.cluster().await?.warnings;
         result.omissions.retain(|warning| warning.directive == admin_api::CHECK_DIRECTIVE);
         self.print(&result, show);
-        Ok(if result.shards.iter().all(has_passed) { 0 } else { AT_RISK })
+        Ok(if result.shards.iter().all(has_passed) && result.omissions.is_empty() { 0 } else { AT_RISK })
     }
 
     /// Runs a check of all shards, with a progress bar.
@@ -126,7 +126,7 @@ fn show(result: &CheckResult) -> String {
     let failed = result.shards.iter().filter(|check| !has_passed(check)).count();
     let mut lines = vec![match failed {
         0 if result.omissions.is_empty() => "OK: all copies are equal and readable".to_owned(),
-        0 => "OK: all copies are equal, but not all files were verified".to_owned(),
+        0 => "INCOMPLETE: all copies are equal, but not all files were verified".to_owned(),
         _ => format!("FAILED: {failed} of {} shards; `cairn-admin status` says what to do", result.shards.len()),
     }];
     for check in &result.shards {

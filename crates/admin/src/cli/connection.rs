@@ -71,7 +71,7 @@ impl Interceptor for Login {
     }
 }
 
-/// Sends each call to a node that has room for another client.
+/// Sends each call to a node that has room for another client. The status also skips a node that is loading.
 #[derive(Clone)]
 pub(super) struct Nodes {
     /// For each host: a channel that tries this host first. There is at least one.
@@ -102,9 +102,10 @@ impl Service<http::Request<Body>> for Nodes {
                 let request = http::Request::from_parts(head.clone(), Body::new(Full::new(body.clone())));
                 let response = channel.call(request).await?;
                 untried_count -= 1;
-                // A node answers with this code only before it runs the call, so a change is safe to repeat.
+                // A node reports exhaustion only before it runs the call, so a change is safe to repeat.
                 let code = Status::from_header_map(response.headers()).map(|status| status.code());
-                if code != Some(Code::ResourceExhausted) || untried_count == 0 {
+                let is_loading = code == Some(Code::Unavailable) && head.uri.path().ends_with("/Status");
+                if !(code == Some(Code::ResourceExhausted) || is_loading) || untried_count == 0 {
                     return Ok(response);
                 }
                 current.store((index + 1) % channels.len(), Ordering::Relaxed);
