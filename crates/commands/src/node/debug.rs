@@ -15,15 +15,17 @@ use crate::spec::{Arity::*, Flags, Keys, ReplyMerge, Spec};
 use crate::table::{subcommand_syntax, write_help};
 use digest::Fingerprint;
 
-const FLAGS: Flags = Flags::LOADING.with(Flags::STALE).with(Flags::NOSCRIPT).with(Flags::ADMIN).with(Flags::DEBUG);
+/// Redis runs these while it loads, and answers from a part of the data.
+const ON_DATA: Flags = Flags::STALE.with(Flags::NOSCRIPT).with(Flags::ADMIN).with(Flags::DEBUG);
+const FLAGS: Flags = ON_DATA.with(Flags::LOADING);
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::read ("DEBUG|DIGEST",                     Exactly(2), Keys::None, digest,            "Returns a fingerprint of all data, the one that Redis computes.").flags(FLAGS).flags(Flags::NEEDS_SINGLE_SHARD),
-    Spec::read ("DEBUG|DIGEST-VALUE",               AtLeast(2), Keys::None, digest_value,      "Returns fingerprints of values.").flags(FLAGS).split(ReplyMerge::KeyOrder).flags(Flags::UNLISTED_KEYS),
-    Spec::read ("DEBUG|OBJECT",                     AtLeast(3), Keys::None, object,            "Tells how a value is kept.").flags(FLAGS).flags(Flags::UNLISTED_KEYS),
-    Spec::write("DEBUG|RELOAD",                     AtLeast(2), Keys::None, reload,            "Writes all data as a snapshot does, and reads it back.").flags(FLAGS).flags(Flags::ALL_KEYS),
-    Spec::write("DEBUG|LOADAOF",                    Exactly(2), Keys::None, reload,            "Does what RELOAD does: no file holds commands alone.").flags(FLAGS).flags(Flags::ALL_KEYS),
+    Spec::read ("DEBUG|DIGEST",                     Exactly(2), Keys::None, digest,            "Returns a fingerprint of all data, the one that Redis computes.").flags(ON_DATA).flags(Flags::NEEDS_SINGLE_SHARD),
+    Spec::read ("DEBUG|DIGEST-VALUE",               AtLeast(2), Keys::None, digest_value,      "Returns fingerprints of values.").flags(ON_DATA).split(ReplyMerge::KeyOrder).flags(Flags::UNLISTED_KEYS),
+    Spec::read ("DEBUG|OBJECT",                     AtLeast(3), Keys::None, object,            "Tells how a value is kept.").flags(ON_DATA).flags(Flags::UNLISTED_KEYS),
+    Spec::write("DEBUG|RELOAD",                     AtLeast(2), Keys::None, reload,            "Writes all data as a snapshot does, and reads it back.").flags(ON_DATA).flags(Flags::ALL_KEYS),
+    Spec::write("DEBUG|LOADAOF",                    Exactly(2), Keys::None, reload,            "Does what RELOAD does: no file holds commands alone.").flags(ON_DATA).flags(Flags::ALL_KEYS),
     Spec::write("DEBUG|SET-ACTIVE-EXPIRE",          Exactly(3), Keys::None, set_active_expire, "Has what is due removed, or only hidden.").flags(FLAGS),
     Spec::read ("DEBUG|QUICKLIST-PACKED-THRESHOLD", Exactly(3), Keys::None, packed_threshold,  "Does nothing: long elements of lists are not kept apart.").flags(FLAGS),
     Spec::read ("DEBUG|STRINGMATCH-LEN",            Exactly(4), Keys::None, string_match,      "Tells whether a pattern matches a text.").flags(FLAGS),
