@@ -6,11 +6,18 @@ use super::memory_cap::{LIMIT, fill_strings};
 use super::{number, spill_file};
 use crate::harness::server::UNDER_SMALL_RLIMIT;
 use crate::harness::trio::Trio;
-use crate::harness::{Value, wait_for};
+use crate::harness::{Client, TIMEOUT, Value, wait_for, wire};
 
 /// Together the hashes exceed what a replica keeps in memory for one round of entries.
 const HASH_COUNT: usize = 24;
 const FIELD_COUNT: usize = 1000;
+
+fn fill_hashes(client: &mut Client) {
+    let fields: String = (0..FIELD_COUNT).map(|field| format!(" field{field} {}", "v".repeat(1000))).collect();
+    for hash in 0..HASH_COUNT {
+        assert_eq!(client.run(&format!("HSET h{hash}{fields}")), Value::Integer(FIELD_COUNT as i64));
+    }
+}
 
 #[test]
 #[ignore = "slow"]
@@ -19,10 +26,7 @@ fn a_replica_that_loads_a_value_for_each_write_sets_the_pace_unless_it_hangs() {
     let leader = trio.leader();
     let slow = trio.others(leader)[0];
     let mut client = trio.nodes[leader].client();
-    let fields: String = (0..FIELD_COUNT).map(|field| format!(" field{field} {}", "v".repeat(1000))).collect();
-    for hash in 0..HASH_COUNT {
-        assert_eq!(client.run(&format!("HSET h{hash}{fields}")), Value::Integer(FIELD_COUNT as i64));
-    }
+    fill_hashes(&mut client);
     assert_eq!(trio.nodes[slow].client().run("CONFIG SET maxmemory-resident 1mb"), Value::ok());
     wait_for("cold values", || (number(&trio.nodes[slow], "cairn_cold_bytes") > 0).then_some(()));
 
@@ -46,6 +50,31 @@ fn a_replica_that_loads_a_value_for_each_write_sets_the_pace_unless_it_hangs() {
     write(100);
     wait_for("the end of flow control", || (!is_limited(&trio)).then_some(()));
     trio.nodes[slow].process().signal(Signal::CONT);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_that_takes_over_works_off_a_burst_in_memory() {
+    const WRITE_COUNT: usize = 120_000;
+    let mut trio = Trio::start(&["--maxmemory-resident", "1mb"]);
+    let leader = trio.leader();
+    let mut client = trio.nodes[leader].client();
+    assert_eq!(client.run("CONFIG SET maxmemory-resident 0"), Value::ok());
+    fill_hashes(&mut client);
+    let others = trio.others(leader);
+    for &other in &others {
+        wait_for("cold values", || (number(&trio.nodes[other], "cairn_cold_bytes") > 0).then_some(()));
+    }
+    // This is one entry, which no flow control can hold back. With a load for each write, it takes many minutes.
+    let script = format!("for i = 1, {WRITE_COUNT} do redis.call('HINCRBY', 'h' .. i % {HASH_COUNT}, 'count', 1) end");
+    assert!(!client.call(&[b"EVAL", script.as_bytes(), b"0"]).is_error(""));
+    trio.nodes[leader].kill();
+    let increment = |&other: &usize| {
+        let mut client = Client::try_connect(wire::local(trio.nodes[other].port), TIMEOUT).ok()?;
+        client.try_call(&[b"HINCRBY", b"h0", b"count", b"0"]).ok().filter(|reply| !reply.is_error(""))
+    };
+    let count = wait_for("a new master", || others.iter().find_map(increment));
+    assert_eq!(count, Value::Integer((WRITE_COUNT / HASH_COUNT) as i64));
 }
 
 #[test]

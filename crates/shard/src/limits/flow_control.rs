@@ -24,6 +24,8 @@ const BACKLOG_NS_MAX: u64 = SECOND_NS;
 const SAMPLE_NS_MIN: u64 = SECOND_NS / 20;
 /// A follower that begins no command for this long is not slow, but stuck.
 const STANDSTILL_NS_MAX: u64 = 2 * SECOND_NS;
+/// So is one that needs this long for one entry. Its quota would stop all writes until the entry's end.
+const ENTRY_NS_MAX: u64 = 10 * SECOND_NS;
 /// How long a follower that has caught up still sets a quota.
 const RECOVERY_NS: u64 = 10 * SECOND_NS;
 /// The least quota of such a follower.
@@ -56,8 +58,9 @@ pub struct WriteQuota {
 pub(crate) struct PaceMeter {
     last: Option<Sample>,
     is_behind: bool,
-    /// The last sample that has found a new step.
+    /// The last samples that have found a new step, and a new entry.
     moved_ns: u64,
+    entry_began_ns: u64,
     /// The last sample that has found the follower behind.
     behind_ns: Option<u64>,
 }
@@ -69,13 +72,21 @@ struct Sample {
     commit_index: u64,
 }
 
+impl Sample {
+    /// Whether the waiting entries would take longer than [`BACKLOG_NS_MAX`], at the pace since an earlier sample.
+    const fn is_slow_since(self, last: Self) -> bool {
+        let waiting_count = self.commit_index.saturating_sub(self.position.index);
+        let begun_count = self.position.index.saturating_sub(last.position.index);
+        waiting_count.saturating_mul(self.at_ns - last.at_ns) > begun_count.saturating_mul(BACKLOG_NS_MAX)
+    }
+}
+
 impl PaceMeter {
     /// Takes a sample. `commit_index` is the follower's own, so a slow link or log does not count.
     pub(crate) fn sample(&mut self, now_ns: u64, position: ApplyPosition, commit_index: u64) -> WriteQuota {
         let sample = Sample { at_ns: now_ns, position, commit_index };
         let last = *self.last.get_or_insert(sample);
-        let passed_ns = now_ns.saturating_sub(last.at_ns);
-        if passed_ns < SAMPLE_NS_MIN {
+        if now_ns.saturating_sub(last.at_ns) < SAMPLE_NS_MIN {
             return self.quota(now_ns, 0);
         }
         self.last = Some(sample);
@@ -83,14 +94,16 @@ impl PaceMeter {
         if has_moved {
             self.moved_ns = now_ns;
         }
-        let is_working = has_moved || self.is_behind && now_ns - self.moved_ns < STANDSTILL_NS_MAX;
-        let waiting_count = commit_index.saturating_sub(position.index);
-        let begun_count = position.index.saturating_sub(last.position.index);
-        let is_slow = waiting_count.saturating_mul(passed_ns) > begun_count.saturating_mul(BACKLOG_NS_MAX);
-        self.is_behind = is_working && is_slow && position.index < last.commit_index;
+        if position.index != last.position.index {
+            self.entry_began_ns = now_ns;
+        }
+        // Entries that were committed at the last sample still wait.
+        let has_backlog = position.index < last.commit_index;
+        let is_stuck = now_ns - self.moved_ns >= STANDSTILL_NS_MAX || now_ns - self.entry_began_ns >= ENTRY_NS_MAX;
+        self.is_behind = has_backlog && !is_stuck && (has_moved || self.is_behind) && sample.is_slow_since(last);
         if self.is_behind {
             self.behind_ns = Some(now_ns);
-        } else if !is_working && position.index < last.commit_index && now_ns - self.moved_ns >= STANDSTILL_NS_MAX {
+        } else if has_backlog && is_stuck {
             self.behind_ns = None;
         }
         self.quota(now_ns, position.entry_bytes - last.position.entry_bytes)
@@ -225,6 +238,14 @@ mod tests {
         pair.run(5000, Some(30));
         assert!(pair.run(2100, None) < 200);
         assert_eq!(pair.run(1000, None), 1000);
+    }
+
+    #[test]
+    fn an_endless_entry_does_not_stop_the_writes() {
+        let mut pair = Pair::default();
+        pair.run(1000, Some(1));
+        assert!(pair.run(10_200, Some(u64::MAX)) < 500);
+        assert_eq!(pair.run(1000, Some(u64::MAX)), 1000);
     }
 
     #[test]

@@ -11,7 +11,7 @@
 //! an earlier limit, in its previous process, or from a snapshot. Until it has started it keeps less, because the
 //! commands in its log were admitted with the memory that the earlier limit left free.
 //!
-//! While a shard thrashes in its replay (`thrashing.rs`), the node may fill half its memory, whatever the limit.
+//! While a shard thrashes as it catches up (`thrashing.rs`), the node may fill half its memory, whatever the limit.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
@@ -21,8 +21,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::flow_control::WriteQuota;
 use super::node_memory::NodeMemory;
-use super::thrashing::ThrashDetector;
+use super::thrashing::{CatchUp, ThrashDetector};
 
 /// Beyond `limit + limit / OVERRUN_SHARE` every shard gives way, so that its writes slow down.
 const OVERRUN_SHARE: u64 = 16;
@@ -50,7 +51,7 @@ pub struct Tiering {
     may_exceed_memory: AtomicBool,
     /// See [`Tiering::record_started`].
     has_started: AtomicBool,
-    /// How many shards thrash in their replay.
+    /// How many shards thrash as they catch up.
     thrashing_count: AtomicU64,
     /// The last flush of the store has failed.
     is_failing: AtomicBool,
@@ -61,6 +62,9 @@ pub struct Tiering {
 struct Share {
     resident_bytes: AtomicU64,
     follows: AtomicBool,
+    /// The follower sets a quota for its leader.
+    sets_quota: AtomicBool,
+    /// See [`WriteQuota::is_behind`].
     is_behind: AtomicBool,
     is_thrashing: AtomicBool,
     /// The shard has nothing to spill.
@@ -186,7 +190,7 @@ impl Tiering {
         let rank = |share: &Arc<Share>| {
             let bytes = share.resident_bytes.load(Relaxed);
             let is_first =
-                share.follows.load(Relaxed) && !share.is_behind.load(Relaxed) && !share.is_thrashing.load(Relaxed);
+                share.follows.load(Relaxed) && !share.sets_quota.load(Relaxed) && !share.is_thrashing.load(Relaxed);
             (is_first && bytes > self.limit_bytes() / FOLLOWER_SHARE, bytes)
         };
         let shares = self.shares.lock();
@@ -198,7 +202,7 @@ impl Tiering {
 pub struct Residency {
     pub(crate) node: Arc<Tiering>,
     share: Arc<Share>,
-    replay: Mutex<ThrashDetector>,
+    thrashing: Mutex<ThrashDetector>,
 }
 
 impl Residency {
@@ -208,7 +212,7 @@ impl Residency {
         shares.retain(|share| share.strong_count() > 0);
         shares.push(Arc::downgrade(&share));
         drop(shares);
-        Self { node, share, replay: Mutex::default() }
+        Self { node, share, thrashing: Mutex::default() }
     }
 
     /// How much of the shard's data is in memory.
@@ -240,20 +244,25 @@ impl Residency {
         self.share.follows.store(follows, Relaxed);
     }
 
-    /// Records whether this follower limits the writes of its leader.
-    pub(crate) fn record_behind(&self, is_behind: bool) {
-        self.share.is_behind.store(is_behind, Relaxed);
+    /// Records how this follower limits the writes of its leader.
+    pub(crate) fn record_quota(&self, quota: WriteQuota) {
+        self.share.sets_quota.store(quota.bytes.is_some(), Relaxed);
+        self.share.is_behind.store(quota.is_behind, Relaxed);
+    }
+
+    pub(crate) fn is_behind(&self) -> bool {
+        self.share.is_behind.load(Relaxed)
     }
 
     /// Records the size after a step of spilling.
     pub(crate) fn record_after_spill(&self, bytes: u64) {
-        self.replay.lock().record_spilled(self.bytes().saturating_sub(bytes));
+        self.thrashing.lock().record_spilled(self.bytes().saturating_sub(bytes));
         self.record(bytes);
     }
 
-    /// Looks for thrashing in a shard of this size that is still catching up. [`Tiering::fit_to`] must follow.
-    pub(crate) fn watch_replay(&self, data_bytes: u64) {
-        let is_thrashing = self.replay.lock().is_thrashing(data_bytes, self.node.stats(), Instant::now());
+    /// Looks for thrashing in a shard that is still catching up. [`Tiering::fit_to`] must follow.
+    pub(crate) fn watch_catch_up(&self, catch_up: CatchUp) {
+        let is_thrashing = self.thrashing.lock().is_thrashing(catch_up, self.node.stats(), Instant::now());
         if is_thrashing && !self.share.is_thrashing.swap(true, Relaxed) {
             self.node.thrashing_count.fetch_add(1, Relaxed);
             tracing::warn!(
@@ -264,8 +273,8 @@ impl Residency {
     }
 
     /// Records that the shard has caught up.
-    pub(crate) fn end_replay(&self) {
-        *self.replay.lock() = ThrashDetector::default();
+    pub(crate) fn end_catch_up(&self) {
+        *self.thrashing.lock() = ThrashDetector::default();
         if self.share.is_thrashing.swap(false, Relaxed) {
             self.node.thrashing_count.fetch_sub(1, Relaxed);
         }
@@ -291,7 +300,7 @@ impl Residency {
 impl Drop for Residency {
     fn drop(&mut self) {
         self.record(0);
-        self.end_replay();
+        self.end_catch_up();
     }
 }
 
@@ -315,9 +324,9 @@ mod tests {
         };
         assert_eq!(give_way([800, 600, 200]), [false; 3]);
         assert_eq!(give_way([800, 610, 200]), [false, false, true]);
-        shards[2].record_behind(true);
+        shards[2].record_quota(WriteQuota { bytes: Some(0), is_behind: false });
         assert_eq!(give_way([800, 610, 200]), [true, false, false]);
-        shards[2].record_behind(false);
+        shards[2].record_quota(WriteQuota::default());
         assert_eq!(give_way([800, 710, 100]), [true, false, false]);
         assert_eq!(give_way([800, 810, 100]), [true; 3]);
         give_way([800, 710, 100]);

@@ -70,7 +70,7 @@ impl Replica {
             position.index = position.index.max(shard.applied.index());
             shard.health.pace.lock().sample(now_ns, position, group.commit_index())
         });
-        shard.limits.residency.record_behind(quota.is_some_and(|quota| quota.bytes.is_some()));
+        shard.limits.residency.record_quota(quota.unwrap_or_default());
         quota.or_else(|| (shard.limits.residency.node.limit_bytes() > 0).then(WriteQuota::default))
     }
 

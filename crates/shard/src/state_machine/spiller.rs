@@ -11,8 +11,9 @@ use parking_lot::RwLockWriteGuard;
 use tokio::time::{Instant, timeout};
 
 use crate::limits::node_memory::NodeMemory;
+use crate::limits::thrashing::CatchUp;
 use crate::limits::tiering::{Residency, Tiering};
-use crate::shard::Shard;
+use crate::shard::{ServingState, Shard};
 
 /// The most steps between two jobs.
 const STEPS_MAX: usize = 256;
@@ -78,7 +79,7 @@ impl Spiller {
             // Reads may load faster than this thread spills.
             if residency.node.is_overrun() { drop(data.take_loaded()) } else { data.keep_loaded() }
         }
-        residency.record_following(shard.role.serving_state() == crate::ServingState::Following);
+        residency.record_following(shard.role.serving_state() == ServingState::Following);
         residency.record(lock.read().resident_bytes() as u64);
         shard.limits.headroom.record_cold(lock.read().cold_bytes() as u64);
         self.maybe_measure(&residency.node, &shard.stats.node.memory);
@@ -195,12 +196,14 @@ impl Spiller {
     }
 }
 
-/// Sets the node's limit, which is higher while the replay of a shard thrashes.
+/// Sets the node's limit, which is higher while a shard thrashes as it catches up.
 fn renew_limit(shard: &Shard, data_bytes: u64) {
     let residency = &shard.limits.residency;
-    match shard.health.is_warm.load(Ordering::Relaxed) {
-        true => residency.end_replay(),
-        false => residency.watch_replay(data_bytes),
+    match shard.role.serving_state() {
+        _ if !shard.health.is_warm.load(Ordering::Relaxed) => residency.watch_catch_up(CatchUp::Replay { data_bytes }),
+        ServingState::Leaderless => residency.watch_catch_up(CatchUp::Takeover),
+        ServingState::Following if residency.is_behind() => residency.watch_catch_up(CatchUp::Backlog),
+        _ => residency.end_catch_up(),
     }
     residency.node.fit_to(&shard.stats.node.memory);
 }
