@@ -462,8 +462,7 @@ fn linsert(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, repl
         reply.integer(0);
         return Ok(());
     };
-    let position = list.elements().position(|found| found == pivot);
-    match position {
+    match list.position(pivot) {
         Some(position) => {
             list.insert(position + usize::from(is_behind), element, &settings);
             list.report(&["linsert"]);
@@ -483,13 +482,9 @@ fn lrem(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: 
     let settings = *keyspace.settings();
     let from = if count < 0 { ListEnd::Back } else { ListEnd::Front };
     let count_max = if count == 0 { usize::MAX } else { magnitude(count) };
-    let has_match = |list: &ListValue| match from {
-        ListEnd::Front => list.elements().any(|found| found == element),
-        ListEnd::Back => list.elements().rev().any(|found| found == element),
-    };
     let removed = match keyspace.edit::<ListValue>(context, key)? {
         // Check first, because a mutable borrow of the list marks the key as changed.
-        Some(mut list) if has_match(&list) => {
+        Some(mut list) if list.contains(element, from) => {
             list.report(&["lrem"]);
             list.remove_equal(element, count_max, from, &settings)
         }

@@ -11,8 +11,8 @@ use std::ops::Range;
 
 use crate::spill_store::SpillStore;
 
-/// About what a cold chunk still takes in memory: its links, its handle, and the store's record of it.
-const COLD_CHUNK_BYTES: usize = 160;
+/// About what a cold chunk still takes in memory: its links, its handle, its filter, and the store's record of it.
+const COLD_CHUNK_BYTES: usize = 192;
 
 /// The totals of the cold chunks of one value. A value without any spends only a pointer on them.
 #[derive(Clone, Default)]

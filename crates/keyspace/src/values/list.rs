@@ -9,6 +9,7 @@
 
 mod chunk;
 mod chunked;
+mod filter;
 mod limits;
 mod piece;
 #[cfg(test)]
@@ -24,6 +25,7 @@ use crate::structures::queue::{ColdChunks, Queue};
 use crate::values::collection::{CollectionValue, ValueType, collection_variant};
 use chunk::Chunk;
 use chunked::Chunked;
+use filter::Wanted;
 use limits::Limits;
 use piece::{Piece, PieceElements};
 
@@ -139,6 +141,25 @@ impl ListValue {
     /// The element with this index, if there is one.
     pub fn get(&self, index: usize) -> Option<Cow<'_, [u8]>> {
         if index < self.len() { self.range(index..index + 1).next() } else { None }
+    }
+
+    /// The index of the first element that is equal to this one.
+    pub fn position(&self, element: &[u8]) -> Option<usize> {
+        match &self.body {
+            Body::Packed(chunk) => chunk.elements().position(|found| found == element),
+            Body::Chunked(chunked) => chunked.position(element),
+        }
+    }
+
+    /// Whether an element is equal to this one. The search begins at `from`.
+    pub fn contains(&self, element: &[u8], from: ListEnd) -> bool {
+        let wanted = Wanted::new(element);
+        let has_it = |piece: &Piece| piece.position(&wanted).is_some();
+        match from {
+            _ if self.is_packed() => self.position(element).is_some(),
+            ListEnd::Front => self.pieces().any(has_it),
+            ListEnd::Back => self.pieces().rev().any(has_it),
+        }
     }
 
     /// The element at an end.

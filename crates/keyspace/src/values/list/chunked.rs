@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use super::chunk::Chunk;
+use super::filter::Wanted;
 use super::limits::Limits;
 use super::piece::Piece;
 use crate::spill_store::{SpillStore, SpilledBytes};
@@ -55,6 +56,16 @@ impl Chunked {
         let rest = start.and_then(|(at, _)| Some((self.spine.next(at)?, self.spine.last()?)));
         let rest = rest.into_iter().flat_map(|(next, last)| self.spine.between(next, last));
         first.into_iter().flatten().chain(rest.flat_map(|(_, chunk)| chunk.elements_from(0)))
+    }
+
+    /// The index of the first element that is equal to this one.
+    pub(super) fn position(&self, element: &[u8]) -> Option<usize> {
+        let (wanted, mut start) = (Wanted::new(element), 0);
+        self.chunks().find_map(|piece| {
+            let found = piece.position(&wanted).map(|within| start + within);
+            start += piece.count();
+            found
+        })
     }
 
     /// Adds an element at an end: to the chunk at that end if the element fits, otherwise to a new chunk.
@@ -121,15 +132,16 @@ impl Chunked {
     pub(super) fn remove_equal(&mut self, element: &[u8], count_max: usize, from_back: bool) -> usize {
         let mut next = if from_back { self.spine.last() } else { self.spine.first() };
         let (mut removed, mut is_emptied) = (0, false);
+        let wanted = Wanted::new(element);
         while let Some(at) = next.filter(|_| removed < count_max) {
             // Only a chunk with a match is changed, so that the other chunks stay shared with frozen views.
-            if self.spine.chunk(at).read().elements().any(|found| found == element) {
+            if self.spine.chunk(at).position(&wanted).is_some() {
                 let was_cold = self.spine.chunk(at).cold().cloned();
                 removed += self.change(at, |chunk| chunk.remove_equal(element, count_max - removed, from_back));
                 is_emptied |= self.spine.chunk(at).count() == 0;
                 // One command must not load the whole list.
                 if let Some(old) = was_cold.filter(|_| self.spine.chunk(at).count() > 0) {
-                    self.spill(at, |bytes| old.spilled.write_beside(bytes));
+                    self.spill(at, |bytes| old.spilled().write_beside(bytes));
                 }
             }
             next = if from_back { self.spine.previous(at) } else { self.spine.next(at) };

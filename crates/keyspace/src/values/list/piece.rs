@@ -2,9 +2,11 @@
 
 use std::borrow::Cow;
 use std::ops::Range;
-use std::sync::Arc;
+
+use triomphe::ThinArc;
 
 use super::chunk::{Chunk, Elements};
+use super::filter::{self, Wanted};
 use crate::spill_store::SpilledBytes;
 use crate::structures::big::SpineChunk;
 
@@ -18,7 +20,8 @@ const _: () = assert!(size_of::<Piece>() == size_of::<Chunk>());
 
 #[derive(Clone)]
 pub(super) struct ColdChunk {
-    pub(super) spilled: Arc<dyn SpilledBytes>,
+    /// The block in the store, and the filter of its elements.
+    stored: ThinArc<Box<dyn SpilledBytes>, u8>,
     count: u32,
     weight: u32,
     /// The capacity of the block, which counts for `maxmemory` wherever the block is.
@@ -26,8 +29,12 @@ pub(super) struct ColdChunk {
 }
 
 impl ColdChunk {
+    pub(super) fn spilled(&self) -> &dyn SpilledBytes {
+        &*self.stored.header.header
+    }
+
     fn load(&self) -> Chunk {
-        let block = self.spilled.read_in_sequence();
+        let block = self.spilled().read_in_sequence();
         Chunk::from_parts(block, self.held_bytes as usize, self.count as usize, self.weight as usize)
     }
 }
@@ -72,6 +79,14 @@ impl Piece {
         }
     }
 
+    /// The index of the first element that is equal to the wanted one.
+    pub(super) fn position(&self, wanted: &Wanted<'_>) -> Option<usize> {
+        if self.cold().is_some_and(|cold| !wanted.may_be_in(&cold.stored.slice)) {
+            return None;
+        }
+        self.read().elements().position(|found| found == wanted.element)
+    }
+
     /// Makes the chunk resident.
     #[inline]
     pub(super) fn warm(&mut self) -> &mut Chunk {
@@ -85,8 +100,10 @@ impl Piece {
     /// The same chunk as a cold one; `None` if `write` has no room.
     pub(super) fn spilled(&self, write: impl FnOnce(&[u8]) -> Option<Box<dyn SpilledBytes>>) -> Option<Self> {
         let [count, weight, held_bytes] = [self.count(), self.weight(), self.held_bytes()].map(u32::try_from);
-        let spilled = write(self.read().block())?.into();
-        Some(Self::Cold(ColdChunk { spilled, count: count.ok()?, weight: weight.ok()?, held_bytes: held_bytes.ok()? }))
+        let chunk = self.read();
+        let stored =
+            ThinArc::from_header_and_slice(write(chunk.block())?, &filter::build(chunk.len(), chunk.elements()));
+        Some(Self::Cold(ColdChunk { stored, count: count.ok()?, weight: weight.ok()?, held_bytes: held_bytes.ok()? }))
     }
 
     /// The elements starting at `index`, which must be at most the count.
