@@ -3,6 +3,7 @@
 mod field_expiry;
 mod flow_control;
 mod memory_cap;
+mod pops;
 mod without_limit;
 
 use std::fs::{self, File};
@@ -162,6 +163,25 @@ fn every_way_to_a_value_finds_a_cold_one() {
             has(client.run("BLPOP {t}list 0"), "l", n);
         }
     }
+}
+
+#[test]
+fn a_search_in_a_cold_list_loads_little_more_than_its_match() {
+    let server = Server::start(&LIMIT);
+    let mut client = server.client();
+    fill(&mut client);
+    await_limit(&server);
+    (0..COUNT).for_each(|n| assert!(!client.run(&format!("RPUSH {{t}}list {}", value("m", n))).is_error("")));
+    await_limit(&server);
+    let before = number(&server, "cairn_cold_loads");
+    let length = 2 * COUNT as i64;
+    for (line, reply) in
+        [("LINSERT {t}list AFTER * new", length + 1), ("LREM {t}list 0 *", 1), ("LREM {t}list -1 *", 0)]
+    {
+        assert_eq!(client.run(&line.replace('*', &value("m", 100))), Value::Integer(reply), "{line}");
+    }
+    assert!(number(&server, "cairn_cold_loads") < before + 30);
+    assert_eq!(client.run(&format!("LINDEX {{t}}list {}", COUNT + 100)).text(), "new");
 }
 
 #[test]

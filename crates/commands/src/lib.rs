@@ -88,7 +88,7 @@ mod time;
 pub use args::Args;
 pub use blocking::{
     HasReply, TimeoutPosition, Wait, Waits, block_ms, has_reply, is_null, read_or_wait, servable, shorten_wait,
-    unread_bytes, wait_of, waited_keys, with_bounded_growth, with_fixed_ids,
+    unread_bytes, wait_of, waited_keys, with_bounded_growth, with_count_up_to, with_fixed_ids,
 };
 pub use cost::{Cost, list_end_bytes};
 pub use data::hashes::{FieldsetCommand, Fieldsets};
@@ -101,8 +101,8 @@ pub use error::{
 };
 pub use feed::{Change, FeedEncoder, FeedMark, StreamState, without_stream_state};
 pub use growth::{
-    TooMuchWork, allocation_estimate, grows_slightly, growth, logged_growth, may_be_slow, may_convert, pops_several,
-    scans_value, stores_optionally,
+    TooMuchWork, allocation_estimate, grows_slightly, growth, logged_growth, may_be_slow, may_convert, pops,
+    pops_several, scans_value, stores_optionally,
 };
 pub use key_patterns::sorts_by_keys_elsewhere;
 pub use key_scope::{routing_keys, sort_patterns, uses_all_keys, uses_unnamed_keys};

@@ -149,6 +149,17 @@ pub(crate) struct BlockedCommands {
     /// The size of an element that blocked commands may still be passing on (`batch/placing.rs`). Apply corrects it
     /// whenever it schedules a retry.
     pub(crate) relayed_element_bytes: usize,
+    /// Set while the node may lack the memory to reply to many pops at once.
+    pub(crate) pop_limit: Option<PopLimit>,
+}
+
+/// What the blocked pops of one batch may take, so that the node can send all their replies.
+#[derive(Clone, Copy)]
+pub(crate) struct PopLimit {
+    /// So many of the longest elements fit. It is at least 1.
+    pub(crate) count_max: usize,
+    /// The reply with a longer element does not fit at all.
+    pub(crate) element_bytes_max: usize,
 }
 
 impl Revoked {
@@ -441,6 +452,18 @@ impl BlockedCommands {
         let is_launched = self.change(id, BlockedPhase::Waiting, BlockedPhase::InFlight)
             || self.change(id, BlockedPhase::Due, BlockedPhase::InFlight);
         self.commands.get(&id).filter(|_| is_launched)
+    }
+
+    /// Lowers the count of a blocked pop to `count_max`. Returns how many elements the command may remove.
+    pub(crate) fn limit_count(&mut self, id: BlockedId, count_max: usize) -> usize {
+        let Some(command) = self.commands.get_mut(&id).filter(|command| command.pops()) else { return 0 };
+        let mut ranges = ArgumentRanges::default();
+        let (spec, arguments) = command.parsed(&mut ranges);
+        let (count, lowered) = commands::with_count_up_to(spec, arguments, count_max);
+        if let Some(raw) = lowered {
+            command.raw = raw.into();
+        }
+        count
     }
 
     /// Selects up to `most` commands that wait for a key, in queue order. Each is not in flight, and waits for a value

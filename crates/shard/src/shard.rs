@@ -175,6 +175,7 @@ pub struct Limits {
     pub headroom: Headroom,
     /// The shard's part of `maxmemory-resident`.
     pub residency: Residency,
+    pub(crate) longest_element: reply_limit::LongestElement,
 }
 
 /// Where apply sends the changes of the data.
@@ -238,6 +239,7 @@ impl Shard {
                 memory: MemoryGauge::default(),
                 headroom: Headroom::new(Arc::clone(&stats.memory)),
                 residency: Residency::new(Arc::clone(&stats.tiering)),
+                longest_element: reply_limit::LongestElement::default(),
             },
             changes: ChangeOutputs::default(),
             formats: EntryFormats::default(),

@@ -249,7 +249,10 @@ impl raft::StateMachine for StateMachine {
         let (done, installed) = oneshot::channel();
         let (shard, mut spiller) = (self.shard.upgrade(), Spiller::default());
         let decoding = Box::pin(snapshot::decode(chunks, move |reader| {
-            shard.iter().for_each(|shard| spiller.run_while_loading(shard, reader));
+            if let Some(shard) = &shard {
+                shard.limits.longest_element.record(reader.longest_element_bytes());
+                spiller.run_while_loading(shard, reader);
+            }
         }));
         let stopped = || Err(io::Error::other("the node is stopping"));
         self.ask(Job::Install(last.index, decoding, done), installed).await.unwrap_or_else(stopped)

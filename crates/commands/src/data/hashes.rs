@@ -45,7 +45,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("HPEXPIRETIME", AtLeast(5), Keys::One(1), expiry::hpexpiretime, "Returns when fields of a hash expire, in milliseconds since 1970.").fast(),
     Spec::write("HGETEX",       AtLeast(5), Keys::One(1), combined::hgetex,     "Returns the values of fields and changes when they expire.").fast().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows_slightly().propagated(Propagation::Fields(ChangedFields::Timed)),
     Spec::write("HSETEX",       AtLeast(6), Keys::One(1), combined::hsetex,     "Sets fields of a hash and when they expire, under conditions.").fast().denyoom().uses(&[KeySpecFlags::ADD]).converts().propagated(Propagation::Fields(ChangedFields::Set)),
-    Spec::write("HGETDEL",      AtLeast(5), Keys::One(1), combined::hgetdel,    "Returns the values of fields and removes them.").fast().uses(&[KeySpecFlags::TAKE]).propagated(Propagation::Fields(ChangedFields::Timed)),
+    Spec::write("HGETDEL",      AtLeast(5), Keys::One(1), combined::hgetdel,    "Returns the values of fields and removes them.").fast().uses(&[KeySpecFlags::TAKE]).propagated(Propagation::Fields(ChangedFields::Timed)).flags(Flags::POPS),
     // From the documentation of Redis 8.10: redis.io/docs/latest/commands/himport.
     Spec::container("HIMPORT",                                                  "Creates hashes whose fields were named beforehand."),
     Spec::session("HIMPORT|PREPARE",    AtLeast(4), SessionCommand::Fieldsets(FieldsetCommand::Prepare),    "Names the fields of hashes to come, for this session.").denyoom().tips(ON_ALL_SHARDS),

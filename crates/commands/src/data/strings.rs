@@ -14,7 +14,7 @@ use resp::Reply;
 use crate::args::Args;
 use crate::error::{CommandResult, StringError};
 use crate::growth_rules::DECIMAL;
-use crate::spec::{AcrossShards, Arity::*, KeySpecFlags, Keys, Propagation, ReplyMerge, Spec};
+use crate::spec::{AcrossShards, Arity::*, Flags, KeySpecFlags, Keys, Propagation, ReplyMerge, Spec};
 
 const ALL: Keys = Keys::Range { first: 1, last: -1, step: 1 };
 const PAIRS: Keys = Keys::Range { first: 1, last: -1, step: 2 };
@@ -28,7 +28,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::write("PSETEX",      Exactly(4), Keys::One(1), set::psetex,     "Sets a key to a string that expires after milliseconds.").denyoom().uses(&[KeySpecFlags::OVERWRITE]).cheap(),
     Spec::write("GETSET",      Exactly(3), Keys::One(1), set::getset,     "Sets a key to a string and returns the one before.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).linear(),
     Spec::write("GETEX",       AtLeast(2), Keys::One(1), set::getex,      "Returns the string at a key and changes when it expires.").fast().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows_slightly().propagated(Propagation::Expiry).linear(),
-    Spec::write("GETDEL",      Exactly(2), Keys::One(1), getdel,          "Returns the string at a key and removes the key.").fast().uses(&[KeySpecFlags::TAKE]).linear(),
+    Spec::write("GETDEL",      Exactly(2), Keys::One(1), getdel,          "Returns the string at a key and removes the key.").fast().uses(&[KeySpecFlags::TAKE]).linear().flags(Flags::POPS),
     Spec::read ("MGET",        AtLeast(2), ALL,          several::mget,          "Returns the strings at keys.").fast().split(ReplyMerge::KeyOrder),
     Spec::write("MSET",        AtLeast(3), PAIRS,        several::mset,          "Sets keys to strings.").denyoom().uses(&[KeySpecFlags::OVERWRITE]).split(ReplyMerge::Last).cheap(),
     Spec::write("MSETNX",      AtLeast(3), PAIRS,        several::msetnx,        "Sets keys to strings unless one of them is there.").denyoom().uses(&[KeySpecFlags::CREATE]).across_shards(AcrossShards::SplitIfAllSucceed).cheap(),

@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
-use keyspace::{DATABASE_COUNT, Deleted, Deletions, Digest, Keyspace, PackedLimits, Settings, SpillStore};
+use keyspace::{
+    Collection, DATABASE_COUNT, Deleted, Deletions, Digest, Keyspace, PackedLimits, Settings, SpillStore, Value,
+};
 
 use super::{
     DELETED_DATABASE, DELETED_KEY, END, FIRST_FORMAT, FORMAT, HAS_EXPIRY, IS_OF_INTEGERS, IS_PACKED, IS_RAW, KEY, MAGIC,
@@ -25,6 +27,7 @@ pub struct SnapshotReader {
     restored: Option<Restored>,
     key_count: u64,
     key: Option<Key>,
+    longest_element_bytes: usize,
     is_ended: bool,
 }
 
@@ -63,6 +66,11 @@ impl SnapshotReader {
     /// The keys that were read so far, so that the caller can spill them.
     pub fn keyspace_mut(&mut self) -> Option<&mut Keyspace> {
         self.restored.as_mut().map(|restored| &mut restored.keyspace)
+    }
+
+    /// About the length of the longest string, element or chunk of a list so far.
+    pub const fn longest_element_bytes(&self) -> usize {
+        self.longest_element_bytes
     }
 
     /// If a list or stream is being read: spills its middle to `store`, if there is one, and returns its resident size.
@@ -153,12 +161,16 @@ impl SnapshotReader {
                 return Ok(());
             };
             *input = ahead;
+            self.longest_element_bytes = self.longest_element_bytes.max(bytes.len());
             let KeyHead { database, name, expires_at_ms, revision, shape } = head;
             let restored = keyspace.restore_string(database, &name, &bytes, shape.raw, expires_at_ms, revision);
             self.key_count += 1;
             return if restored { Ok(()) } else { bad(NO_KEY) };
         };
-        if let Some(value) = key.value.read(input)? {
+        let finished = key.value.read(input)?;
+        let string_bytes = if let Some(Value::Collection(Collection::String(big))) = &finished { big.len() } else { 0 };
+        self.longest_element_bytes = self.longest_element_bytes.max(input.taken()).max(string_bytes);
+        if let Some(value) = finished {
             if !keyspace.restore_key(key.database, &key.name, value, key.expires_at_ms, key.revision) {
                 return bad(NO_KEY);
             }

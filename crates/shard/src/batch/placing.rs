@@ -8,6 +8,8 @@
 //! A *relay* is a blocked command whose element may serve another one too: it moves the element to a key for which a
 //! command waits, or it reads a stream. Through relays, one element is copied and returned any number of times. So a
 //! batch takes only as many relays as the size of their elements allows.
+//!
+//! The reply to a pop is never dropped. So a node with little memory also limits the elements that one batch pops.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +22,7 @@ use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId, UNSEEN_ELEMENT_
 use crate::entry::{self, CommandHead, EntryKind, Reader};
 use crate::exactly_once::RequestTag;
 use crate::op::{BATCH_BYTES_MAX, Op, WIDE_BATCH_BYTES_MAX, slot_of_item};
-use crate::refusals::NODE_OOM;
+use crate::refusals::{NODE_OOM, POP_TOO_LARGE};
 
 /// The most blocked commands that are inserted after one command or transaction.
 const PLACED_MAX: usize = 1024;
@@ -60,6 +62,8 @@ struct Placement<'a> {
     /// The largest element that a relay may get, and what the relays so far may move.
     element_bytes: usize,
     relayed_bytes: usize,
+    /// How many elements the commands so far may pop, if there is a limit.
+    popped_count: usize,
     items: usize,
 }
 
@@ -97,6 +101,7 @@ impl Batch {
             growth_bytes: 0,
             element_bytes,
             relayed_bytes: 0,
+            popped_count: 0,
             items: 0,
         };
         let (mut in_front, mut added) = (Vec::new(), Vec::new());
@@ -105,7 +110,9 @@ impl Batch {
             && !is_large
             && let Some(id) = left.next()
         {
-            if placing.blocked.admit(id) {
+            if placing.lacks_memory_to_pop(id) {
+                placing.blocked.refuse(id, POP_TOO_LARGE);
+            } else if placing.blocked.admit(id) {
                 in_front.extend(placing.launch(id, &mut added));
             }
         }
@@ -222,6 +229,12 @@ impl Placement<'_> {
         }
     }
 
+    /// Whether a command pops from a list whose elements seem too long for a reply.
+    fn lacks_memory_to_pop(&self, id: BlockedId) -> bool {
+        self.blocked.pop_limit.is_some_and(|limit| self.element_bytes > limit.element_bytes_max)
+            && self.blocked.get(id).is_some_and(BlockedCommand::pops)
+    }
+
     /// Marks a blocked command as in flight, unless it already is, and charges its length, its growth and what it
     /// relays to the budget. Appends the keys on which it may serve other blocked commands to `added`.
     fn launch(&mut self, id: BlockedId, added: &mut Vec<AddedKey>) -> Option<BlockedId> {
@@ -237,7 +250,11 @@ impl Placement<'_> {
             self.relayed_bytes += self.element_bytes;
         }
         added.extend(targets);
-        let has_room = self.growth_bytes <= self.free_bytes / HEADROOM_SHARE && self.relayed_bytes < RELAYED_BYTES_MAX;
+        let count_max = self.blocked.pop_limit.map(|limit| limit.count_max);
+        self.popped_count += count_max.map_or(0, |count_max| self.blocked.limit_count(id, count_max));
+        let has_room = self.growth_bytes <= self.free_bytes / HEADROOM_SHARE
+            && self.relayed_bytes < RELAYED_BYTES_MAX
+            && count_max.is_none_or(|count_max| self.popped_count < count_max);
         self.budget_bytes = if has_room { self.budget_bytes.saturating_sub(bytes) } else { 0 };
         Some(id)
     }

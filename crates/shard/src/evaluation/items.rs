@@ -20,7 +20,8 @@ use crate::entry::keys::visit_item_keys;
 use crate::entry::{CommandHead, Item, PreconditionRef, Reader};
 use crate::limits::cold_loads::{FollowerLoads, load_bytes_max};
 use crate::limits::memory::Admission;
-use crate::refusals::{NODE_OOM, OOM};
+use crate::refusals::{NODE_OOM, OOM, POP_TOO_LARGE};
+use crate::shard::reply_limit::SHORT_REPLY_BYTES;
 use crate::transaction::{KeySet, Obstacle};
 
 /// How much a write may read again, because it names a key more than once.
@@ -28,7 +29,7 @@ const REPEATED_BYTES_MAX: usize = 16 << 30;
 const TOO_MUCH_REPEATED: &str =
     "ERR The command names the same keys so often that it would read more than 16 GiB again";
 
-const POP_TOO_LARGE: &str =
+const POPS_TOO_LARGE: &str =
     "OOM the reply would exceed the memory for this client, so nothing was popped: lower the count";
 
 /// How long a transaction may spend in commands whose work depends on stored values. Scripts have no time limit,
@@ -76,7 +77,7 @@ impl Evaluation<'_> {
                     && !commands::grows_slightly(spec)
                     && !commands::may_convert(spec)
                     && !commands::stores_optionally(spec)
-                    && !self.shard.may_lose_popped(spec, arguments)
+                    && !commands::pops(spec)
                     && !self.repeats_too_much(spec, arguments, head.database)
                     && self.allocation_estimate(spec, arguments, head.database).is_ok_and(|estimate| {
                         let bytes = estimate.saturating_mul(ESTIMATE_MARGIN);
@@ -246,14 +247,22 @@ impl Evaluation<'_> {
         }
         let grown_before = self.overlay.grown_bytes();
         self.run_on_data(spec, arguments, database, false, reply).map_err(|why| Stop::Refused(why.into()))?;
-        if reply.has_overflowed() && self.shard.may_lose_popped(spec, arguments) {
-            return Err(Stop::Refused(POP_TOO_LARGE.into()));
+        if commands::pops(spec) && !self.can_deliver(reply) {
+            let several = commands::pops_several(spec, arguments);
+            return Err(Stop::Refused(if several { POPS_TOO_LARGE } else { POP_TOO_LARGE }.into()));
         }
         let grows = grows || commands::may_convert(spec);
         let is_too_much = grows && !self.budget.fits(&self.overlay, 0)
             || (grows || commands::grows_slightly(spec))
                 && self.budget.growth_refusal(&self.overlay, grown_before).is_some();
         if is_too_much { Err(Stop::Refused(NODE_OOM.into())) } else { Ok(()) }
+    }
+
+    /// Whether a reply is whole, and the node has the memory to send it with the earlier replies of the batch.
+    fn can_deliver(&self, reply: &Reply) -> bool {
+        !reply.has_overflowed()
+            && (reply.len() <= SHORT_REPLY_BYTES
+                || self.shard.stats.node.memory.has_room_for_buffer(2 * (self.reply_bytes + reply.len())))
     }
 
     /// Fails if the budget has no room for what a command is estimated to allocate, or if the command is too slow.

@@ -155,8 +155,11 @@ impl Shard {
     /// ACL permission for their command.
     pub(super) fn place_blocked(&self, batch: &mut Batch, due: Vec<BlockedId>, wall_ms: u64) -> Placed {
         let free_bytes = self.limits.headroom.free_bytes();
-        let (mut placed, denied) =
-            self.blocked.with(|blocked| (batch.place(blocked, due, free_bytes), blocked.take_denied()));
+        let pop_limit = self.pop_limit();
+        let (mut placed, denied) = self.blocked.with(|blocked| {
+            blocked.pop_limit = pop_limit;
+            (batch.place(blocked, due, free_bytes), blocked.take_denied())
+        });
         for Denied { command, revoked, successors } in denied {
             (revoked.log)(wall_ms);
             self.batches.deliver_each([(command.route, command.error(&revoked.error))]);

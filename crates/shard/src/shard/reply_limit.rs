@@ -2,10 +2,16 @@
 //!
 //! A command whose reply is too large runs to its end. A placeholder takes the place of the reply, and the connection
 //! closes. Limits differ between replicas, so nothing that is replicated may depend on them.
+//!
+//! That would lose what a pop has removed. So the leader evaluates a pop whose reply may not fit, and refuses it if the
+//! reply does not. Blocked pops of long elements are served a few at a time (`batch/placing.rs`).
 
-use commands::{Flags, Spec};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use commands::Spec;
 use resp::{Arguments, Mark, Reply};
 
+use crate::blocked::PopLimit;
 use crate::exactly_once::marker::Marker;
 use crate::route::Route;
 use crate::shard::{Limits, Shard};
@@ -22,17 +28,63 @@ pub const REPLY_BYTES_MIN: usize = 4 << 20;
 /// Replies may take the free memory divided by this number. Their buffer doubles as it grows, and is copied.
 const FREE_MEMORY_DIVISOR: u64 = 3;
 
-impl Shard {
-    /// Whether a call pops elements for whose reply the node may lack the memory. The leader evaluates such a call, and
-    /// refuses it rather than drop the elements.
+/// A reply may be twice as long as the stored elements, and the proxy gets half of the limit.
+const POPPED_FACTOR: usize = 4;
+/// A pop is expected to share the memory for replies with this many pops of other clients.
+const CONCURRENT_POPS: usize = 16;
+
+/// About the longest element or string that a replica has had. It is not replicated, and never falls.
+#[derive(Default)]
+pub(crate) struct LongestElement(AtomicUsize);
+
+impl LongestElement {
+    /// Any element counts as this long, so that short commands need no look at their arguments.
+    const BYTES_MIN: usize = 256;
+
     #[inline]
-    pub fn may_lose_popped(&self, spec: &Spec, arguments: Arguments<'_>) -> bool {
-        /// A reply may be twice as long as the stored elements, and the proxy gets half of the limit.
-        const FACTOR: u64 = 4;
-        spec.is_write()
-            && !spec.flags.contains(Flags::DENYOOM)
-            && commands::pops_several(spec, arguments)
-            && self.used_bytes().saturating_mul(FACTOR) > self.limits.reply_bytes_max() as u64
+    fn bytes(&self) -> usize {
+        self.0.load(Relaxed).max(Self::BYTES_MIN)
+    }
+
+    pub(crate) fn record(&self, bytes: usize) {
+        self.0.fetch_max(bytes, Relaxed);
+    }
+
+    /// Records the arguments of a write.
+    #[inline]
+    pub(crate) fn record_arguments(&self, arguments: Arguments<'_>) {
+        if arguments.raw().len() > self.bytes() {
+            self.record(arguments.iter().map(<[u8]>::len).max().unwrap_or(0));
+        }
+    }
+}
+
+impl Shard {
+    /// Whether a call pops elements for whose reply the node may lack the memory, if `earlier_count` commands of its
+    /// client share that memory.
+    #[inline]
+    pub fn may_lose_popped(&self, spec: &Spec, arguments: Arguments<'_>, earlier_count: usize) -> bool {
+        commands::pops(spec)
+            && self.may_exceed_replies(match commands::pops_several(spec, arguments) {
+                true => usize::MAX,
+                false => earlier_count + arguments.len(),
+            })
+    }
+
+    /// The limit of the blocked pops in the next batch; `None` if all data would fit into their replies.
+    pub(crate) fn pop_limit(&self) -> Option<PopLimit> {
+        self.may_exceed_replies(usize::MAX).then(|| {
+            let element_bytes_max = self.limits.reply_bytes_max();
+            let count_max = element_bytes_max / POPPED_FACTOR / self.limits.longest_element.bytes();
+            PopLimit { count_max: count_max.max(1), element_bytes_max }
+        })
+    }
+
+    fn may_exceed_replies(&self, element_count: usize) -> bool {
+        let popped_bytes =
+            self.limits.longest_element.bytes().saturating_mul(element_count.saturating_add(CONCURRENT_POPS));
+        let bytes = popped_bytes.min(usize::try_from(self.used_bytes()).unwrap_or(usize::MAX));
+        bytes.saturating_mul(POPPED_FACTOR) > self.limits.reply_bytes_max()
     }
 
     /// The room for one client's replies, when replies of this size were built for others at the same time.

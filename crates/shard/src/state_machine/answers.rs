@@ -5,7 +5,7 @@ use resp::{Protocol, Reply};
 use crate::inbox::Delivery;
 use crate::route::Route;
 use crate::shard::Shard;
-use crate::shard::reply_limit::{REPLY_BYTES_MIN, SHORT_REPLY_BYTES};
+use crate::shard::reply_limit::SHORT_REPLY_BYTES;
 
 /// Replies to clients that were blocked. One write can serve thousands of them, so they share one limit.
 #[derive(Default)]
@@ -16,11 +16,13 @@ pub(super) struct Answers {
 }
 
 impl Answers {
-    /// Creates the buffer for the next reply. A command that `pops` gets more room, because it frees what it returns.
+    /// Creates the buffer for the next reply. That of a command that `pops` has no limit, because the element would be
+    /// lost. The sealer bounds these replies instead.
     pub(super) fn begin(&self, shard: &Shard, protocol: Protocol, pops: bool) -> Reply {
         let mut reply = Reply::new(protocol);
-        let bytes_min = if pops { REPLY_BYTES_MIN } else { SHORT_REPLY_BYTES };
-        reply.set_limit(shard.limits.reply_bytes_max().saturating_sub(self.bytes).max(bytes_min));
+        if !pops {
+            reply.set_limit(shard.limits.reply_bytes_max().saturating_sub(self.bytes).max(SHORT_REPLY_BYTES));
+        }
         reply
     }
 

@@ -307,7 +307,10 @@ impl Apply {
                 turn.reporting.all_changed();
                 applied
             }
-            (EntryKind::SlotMigrations, _) => slot_migration::step(turn, &mut reader, header),
+            (EntryKind::SlotMigrations, _) => {
+                turn.shard.limits.longest_element.record(payload.len());
+                slot_migration::step(turn, &mut reader, header)
+            }
             (EntryKind::Feed, _) => feed::apply_feed_entry(turn, &mut reader),
             (EntryKind::Check, _) => check::apply_check_entry(turn, &mut reader, &self.settings, &self.digester),
             (EntryKind::Functions, _) => rules::replace_functions(turn, &mut reader).map(|is_news| {

@@ -137,6 +137,8 @@ pub(super) fn apply_item(
             if evaluated.has_overflowed() {
                 reply.overflow()
             } else {
+                // The evaluation has admitted the reply, which may have all that is left of a popped element.
+                reply.set_limit(reply.room().max(evaluated.len()));
                 reply.raw(evaluated.as_bytes())
             }
             None

@@ -159,6 +159,28 @@ fn the_size_of_an_element_limits_how_often_a_batch_relays_it() {
 }
 
 #[test]
+fn a_batch_pops_only_as_many_elements_as_the_node_can_send() {
+    let limited = |lines: &[&str]| {
+        let mut blocked = waiting(lines);
+        blocked.pop_limit = Some(crate::blocked::PopLimit { count_max: 3, element_bytes_max: 1 << 20 });
+        blocked
+    };
+    let served = |lines: &[&str]| {
+        let mut batch = batch(&["RENAME other k"]);
+        batch.place(&mut limited(lines), Vec::new(), u64::MAX);
+        commands_of(&mut batch).into_iter().skip(1).map(|(_, line)| line).collect::<Vec<_>>()
+    };
+    assert_eq!(served(&["BLPOP k 100"; 9]), ["BLPOP k 100"; 3]);
+    assert_eq!(served(&["BLMPOP 0 1 k LEFT COUNT 100"; 9]), ["BLMPOP 0 1 k LEFT COUNT 3"]);
+    assert_eq!(served(&["BLMPOP 0 3 k COUNT 100 LEFT"]), ["BLMPOP 0 3 k COUNT 100 LEFT"]);
+
+    let mut blocked = limited(&["BLPOP k 0"]);
+    blocked.relayed_element_bytes = 2 << 20;
+    batch(&[]).place(&mut blocked, vec![1], u64::MAX);
+    assert_eq!(blocked.take_denied().len(), 1);
+}
+
+#[test]
 fn the_entries_of_a_transaction_add_up_for_each_reader_of_a_stream() {
     let (mut batch, mut staged) = (Batch::default(), Staged::default());
     staged.transaction(&[], 16);
