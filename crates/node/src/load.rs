@@ -99,11 +99,10 @@ impl Node {
         Some(self.control.cluster()?.topology()?.cluster().0)
     }
 
-    /// The replicas with data that may exist nowhere else: they have no other voter, or reach no majority.
-    pub fn last_copies(&self) -> Vec<Arc<Replica>> {
-        let is_alone = |replica: &Replica| replica.status().leads_alone() || !replica.is_in_touch();
+    /// The replicas that have applied any write, and whose keys can be read.
+    pub fn replicas_with_data(&self) -> Vec<Arc<Replica>> {
         let mut replicas = self.control.replicas().to_vec();
-        replicas.retain(|replica| replica.shard.applied.revision() > 0 && is_alone(replica));
+        replicas.retain(|replica| replica.shard.applied.revision() > 0 && !replica.shard.data.is_loading_snapshot());
         replicas
     }
 

@@ -20,7 +20,7 @@ use wasm_modules::Module;
 use crate::process::clock::SystemClock;
 use crate::process::files::absolute;
 use known::KnownFiles;
-pub(crate) use rescue::maybe_rescue;
+pub(crate) use rescue::Rescue;
 pub(crate) use writing::creator;
 
 /// How many bytes of loaded commands go into one Raft log entry.

@@ -175,7 +175,8 @@ fn run(
 /// Stops the node in order.
 async fn stop_node(node: &Node, store: Option<&Store>, config: &Config, reason: &str) -> anyhow::Result<()> {
     let settings = config.current();
-    let rescued = data_files::maybe_rescue(node, store, &settings.dir).await;
+    let mut rescue = data_files::Rescue::if_needed(node, store, &settings.dir);
+    let rescued = if let Some(rescue) = &mut rescue { rescue.save_last_copies().await } else { Ok(()) };
     match reason {
         // That command has decided about the RDB file itself.
         "SHUTDOWN" => (),
@@ -184,6 +185,9 @@ async fn stop_node(node: &Node, store: Option<&Store>, config: &Config, reason: 
         _ => node.save_at_stop("").await,
     }
     node.stop().await;
+    if let Some(rescue) = rescue {
+        rescue.save_other_copies().await;
+    }
     rescued
 }
 

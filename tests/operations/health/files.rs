@@ -307,10 +307,25 @@ fn no_advice_discards_a_last_copy_that_is_only_in_memory() {
     wait_for("the loss of contact", || (!is_in_touch()).then_some(()));
     server.process().signal(Signal::TERM);
     server.process().end();
+    assert!(has_rescued(server, b"precious"));
+}
+
+fn has_rescued(server: &Server, value: &[u8]) -> bool {
     let is_rescued =
         |path: &PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("rescued-"));
     let rescued = files_in(data(server)).into_iter().find(is_rescued).expect("the rescued file");
-    assert!(fs::read(rescued).unwrap().windows(8).any(|bytes| bytes == b"precious"));
+    fs::read(rescued).unwrap().windows(value.len()).any(|bytes| bytes == value)
+}
+
+#[test]
+fn nodes_that_have_all_lost_their_files_save_their_keys_when_they_stop_together() {
+    let (mut trio, _) = trio();
+    let leader = trio.leader();
+    assert_eq!(trio.nodes[leader].client().run("SET key precious"), Value::ok());
+    trio.nodes.iter().for_each(|server| fs::remove_dir_all(data(server).join("journal")).unwrap());
+    trio.nodes.iter_mut().for_each(|server| server.process().signal(Signal::TERM));
+    trio.nodes.iter_mut().for_each(|server| _ = server.process().end());
+    assert!(has_rescued(&trio.nodes[leader], b"precious"));
 }
 
 #[test]
