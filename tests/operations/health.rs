@@ -17,7 +17,7 @@ use super::metrics::page;
 use crate::harness::nodes::{FREE_PORT, Nodes, address};
 use crate::harness::server::{CAIRN, FILE, Process, answers, free_port};
 use crate::harness::trio::Trio;
-use crate::harness::{Directory, Server, Value, wait_for};
+use crate::harness::{Client, Directory, Server, TIMEOUT, Value, wait_for, wire};
 use crate::sentinel::promotion::wipe;
 
 fn trio() -> (Trio, Admin) {
@@ -350,4 +350,18 @@ fn a_master_to_which_no_node_can_connect_hands_over() {
 #[test]
 fn a_leader_of_the_metadata_to_which_no_node_can_connect_hands_over() {
     hide_peer_port(true);
+}
+
+#[test]
+fn a_node_that_has_not_loaded_its_data_gives_no_digest_and_is_skipped_for_the_status() {
+    let mut trio = Trio::start(&["--enable-debug-command", "yes", "--admin-port", FREE_PORT]);
+    assert_eq!(trio.nodes[trio.leader()].client().run("SET key value"), Value::ok());
+    trio.nodes.iter_mut().for_each(Server::kill);
+    trio.nodes[0].relaunch();
+    let mut client = wait_for("a connection", || Client::try_connect(wire::local(trio.nodes[0].port), TIMEOUT).ok());
+    for line in ["DEBUG DIGEST", "DEBUG DIGEST-VALUE key", "DEBUG OBJECT key"] {
+        assert!(client.run(line).is_error("LOADING"), "{line}");
+    }
+    let (serving, _) = alone("");
+    Admin::of([&trio.nodes[0], &serving]).await_status(0, "OK");
 }

@@ -92,6 +92,7 @@ fn the_status_reports_sentinels_that_cannot_reach_the_replica() {
     let _sentinels = [(); 2].map(|()| start(&lines, &["--sentinel"]));
     let admin = Admin::of([&first]);
     admin.await_status(5, &format!("cannot reach the replica 127.0.0.1:{closed}"));
+    admin.says("ok-to-stop", 5, "NO");
     assert_eq!(second.client().run("CONFIG SET replica-announce-port 0"), Value::ok());
     admin.await_well();
 }

@@ -152,12 +152,17 @@ impl Replica {
 
 fn reported_by(node: &Node) -> impl Iterator<Item = Problem> {
     const RESYNC_SENTINEL: &str = "stop the Sentinel that runs this voter, and empty its dir";
+    const FAIL_OVER: &str = "fail over to a replica with the right copy";
     let reported = node.process.iter().flat_map(|process| &process.problems);
     let named = |text: &str| text.replace("NODE", &node.address);
+    let for_sentinel = |text: &str| {
+        text.replace("`cairn-admin resync NODE`", RESYNC_SENTINEL)
+            .replace("`cairn-admin failover --to NODE`", FAIL_OVER)
+    };
     reported.map(move |problem| Problem {
         text: format!("{} {}", node.address, problem.text),
         advice: match node.role == "voter" {
-            true => named(&problem.advice.replace("`cairn-admin resync NODE`", RESYNC_SENTINEL)),
+            true => named(&for_sentinel(&problem.advice)),
             false => named(&problem.advice),
         },
         ..problem.clone()
@@ -262,7 +267,7 @@ fn start_or_recover(cluster: &Cluster, group: &Shard) -> String {
     let has_no_copy = cluster.mode == "cluster" && group.replicas.iter().all(|replica| !replica.has_copy);
     let loss = if has_no_copy { " and a backup, because no other node has a copy" } else { "" };
     format!(
-        "start {}; if they are lost for good: `cairn-admin recover`{loss}",
+        "start {}, or ask them if they run; if they are lost for good: `cairn-admin recover`{loss}",
         cluster.silent_voters(group).join(" or ")
     )
 }

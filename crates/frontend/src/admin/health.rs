@@ -20,7 +20,7 @@ use shard::{Replica, RunningScripts};
 use crate::service::Service;
 pub(super) use availability::needed_nodes;
 pub(super) use next_start::NextStart;
-pub(super) use sentinels::last_sentinels;
+pub(super) use sentinels::needed_by_sentinels;
 pub(super) use warnings::warnings;
 
 /// With less headroom a shard refuses ordinary writes.
@@ -313,13 +313,13 @@ fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
         ),
         DiskFault::Damaged(why) => (
             format!("could not start again, because {why}"),
-            "start the node with an empty dir once `ok-to-stop` agrees; if it has no replicas, first save its data \
-             with `cairn-admin backup`. Then check the disk",
+            "start the node with an empty dir once `ok-to-stop` agrees; if no other node has a sound copy, first save its \
+             data with `cairn-admin backup`. Then check the disk",
         ),
         DiskFault::Moved(path) => (
             format!("has lost {path}, which was moved, replaced or deleted"),
-            "keep the node running, and put it back; a copy will not do. Otherwise start the node with an empty dir once `ok-to-stop` agrees; if it has no replicas, \
-             first copy its data to another server with `cairn-admin import`. Without a majority, SIGTERM saves its keys",
+            "keep the node running, and put it back; a copy will not do. Otherwise start the node with an empty dir once `ok-to-stop` agrees; if no other node has a sound copy, \
+             first copy its data to another server with `cairn-admin import`. SIGTERM saves its keys",
         ),
     };
     Problem { is_outage: leads && !matches!(fault, DiskFault::Unwritable(_)), ..problem("disk", text, advice) }

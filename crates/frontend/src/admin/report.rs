@@ -139,7 +139,7 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy, mu
             .and_then(|replica| health::needed_nodes(node, replica))
             .iter()
             .flat_map(|(nodes, _)| nodes)
-            .chain(&health::last_sentinels(node).unwrap_or_default())
+            .chain(&health::needed_by_sentinels(node))
             .chain(&must_run.then(|| node.control.id()))
             .map(ToString::to_string)
             .collect(),

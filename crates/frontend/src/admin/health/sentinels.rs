@@ -146,9 +146,11 @@ fn too_few_sentinels(node: &Service) -> Option<usize> {
     (count < 2 && voters.len() > 1).then_some(count)
 }
 
-/// On the master of replicated servers that a single Sentinel watches: the voters that run in Sentinels.
-pub(in crate::admin) fn last_sentinels(node: &Service) -> Option<Vec<NodeId>> {
-    too_few_sentinels(node).filter(|count| *count == 1)?;
+/// On the master of replicated servers: the nodes without which the clients of Sentinels would find no master. These are
+/// the voter of the last Sentinel, and the master itself if a Sentinel could not follow a failover.
+pub(in crate::admin) fn needed_by_sentinels(node: &Service) -> Vec<NodeId> {
+    let has_one_sentinel = too_few_sentinels(node) == Some(1);
     let voters = node.control.home().status().voters;
-    Some(voters.values().filter(|voter| voter.is_vote_only).map(|voter| voter.node).collect())
+    let of_last = voters.values().filter(|voter| voter.is_vote_only && has_one_sentinel).map(|voter| voter.node);
+    of_last.chain(unreached_by_sentinel(node).map(|_| node.control.id())).collect()
 }
