@@ -25,8 +25,6 @@ const POLL_EVERY: Duration = Duration::from_secs(10);
 const POLL_DISPUTE_EVERY: Duration = Duration::from_millis(200);
 /// The pause after each piece of a file.
 const FILE_PAUSE: Duration = Duration::from_millis(5);
-/// A node with less free memory does not open a copy of sled's file.
-const INDEX_TRIAL_BYTES: u64 = 128 << 20;
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
 /// On the leader: reports on a check that began after this log index. Begins one if there is none, and returns
@@ -108,10 +106,7 @@ async fn verify_files(node: &ControlPlane, replica: &Arc<Replica>, group: &Group
         if let Some(meta) = meta.as_ref().and_then(|meta| meta.group()) {
             outcome = outcome.and(meta.verify_files(&pace).await);
         }
-        let verdict = match node.resources.stats.memory.free_bytes() >= INDEX_TRIAL_BYTES {
-            true => group.verify_index().await,
-            false => IndexVerdict::Skipped("the node has too little free memory".to_owned()),
-        };
+        let verdict = group.verify_index(node.resources.stats.memory.free_bytes()).await;
         *node.checks.skipped_trial.lock() = match &verdict {
             IndexVerdict::Skipped(why) | IndexVerdict::Failed(why) => Some(why.clone()),
             IndexVerdict::Opens | IndexVerdict::Damaged(_) => None,

@@ -226,7 +226,7 @@ pub trait LogStore: Clone + Send + Sync + 'static {
     }
 
     /// Verifies that the next start could open the index of all groups' logs. If not, [`Self::fault`] reports that.
-    fn verify_index(&self, done: OnIndexVerdict) {
+    fn verify_index(&self, _free_memory_bytes: u64, done: OnIndexVerdict) {
         done(IndexVerdict::Opens);
     }
 

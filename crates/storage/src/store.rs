@@ -340,7 +340,10 @@ impl LogStore for Store {
         self.0.files.run_later(move || folders.iter().for_each(|folder| files::evict_cache(folder)));
     }
 
-    fn verify_index(&self, done: OnIndexVerdict) {
+    fn verify_index(&self, free_memory_bytes: u64, done: OnIndexVerdict) {
+        if free_memory_bytes < crate::trial::memory_bytes(&self.0.raft) {
+            return done(raft::IndexVerdict::Skipped("the node has too little free memory".to_owned()));
+        }
         self.0.verifier.request(done);
     }
 

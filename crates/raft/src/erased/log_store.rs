@@ -78,8 +78,8 @@ impl LogStore for DynLogStore {
         self.0.begin_verification(group);
     }
 
-    fn verify_index(&self, done: OnIndexVerdict) {
-        self.0.verify_index(done);
+    fn verify_index(&self, free_memory_bytes: u64, done: OnIndexVerdict) {
+        self.0.verify_index(free_memory_bytes, done);
     }
 
     fn read(
@@ -130,7 +130,7 @@ trait StoreObject: Send + Sync {
     fn fault(&self) -> Option<DiskFault>;
     fn damage(&self, group: GroupId) -> Option<Damage>;
     fn begin_verification(&self, group: GroupId);
-    fn verify_index(&self, done: OnIndexVerdict);
+    fn verify_index(&self, free_memory_bytes: u64, done: OnIndexVerdict);
     fn read(&self, group: GroupId, from: u64, to: u64, max_bytes: usize)
     -> BoxFuture<'_, io::Result<Vec<StoredEntry>>>;
     fn create_snapshot(&self, group: GroupId) -> BoxFuture<'_, io::Result<DynSnapshotWriter>>;
@@ -195,8 +195,8 @@ impl<L: LogStore> StoreObject for Erased<L> {
         self.0.begin_verification(group);
     }
 
-    fn verify_index(&self, done: OnIndexVerdict) {
-        self.0.verify_index(done);
+    fn verify_index(&self, free_memory_bytes: u64, done: OnIndexVerdict) {
+        self.0.verify_index(free_memory_bytes, done);
     }
 
     fn read(

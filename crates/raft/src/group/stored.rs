@@ -89,9 +89,9 @@ impl Group {
     }
 
     /// Verifies that the next start could open the store's index. That takes some tens of MB of memory.
-    pub async fn verify_index(&self) -> IndexVerdict {
+    pub async fn verify_index(&self, free_memory_bytes: u64) -> IndexVerdict {
         let (sender, done) = tokio::sync::oneshot::channel();
-        self.inner.store.verify_index(Box::new(move |result| drop(sender.send(result))));
+        self.inner.store.verify_index(free_memory_bytes, Box::new(move |result| drop(sender.send(result))));
         done.await.unwrap_or_else(|_| IndexVerdict::Failed("the log store stopped".to_owned()))
     }
 
