@@ -166,7 +166,7 @@ fn every_way_to_a_value_finds_a_cold_one() {
 }
 
 #[test]
-fn a_search_in_a_cold_list_loads_little_more_than_its_match() {
+fn a_search_in_a_cold_queue_loads_little_more_than_its_match() {
     let server = Server::start(&LIMIT);
     let mut client = server.client();
     fill(&mut client);
@@ -180,6 +180,8 @@ fn a_search_in_a_cold_list_loads_little_more_than_its_match() {
     {
         assert_eq!(client.run(&line.replace('*', &value("m", 100))), Value::Integer(reply), "{line}");
     }
+    assert_eq!(client.run("XGROUP CREATE {t}stream g 0"), Value::ok());
+    (0..5).for_each(|_| assert_eq!(client.run("XTRIM {t}stream MAXLEN 1 ACKED"), Value::Integer(0)));
     assert!(number(&server, "cairn_cold_loads") < before + 30);
     assert_eq!(client.run(&format!("LINDEX {{t}}list {}", COUNT + 100)).text(), "new");
 }

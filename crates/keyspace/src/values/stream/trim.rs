@@ -122,7 +122,9 @@ impl StreamValue {
     fn plan_acknowledged(&self, trim: &Trim) -> TrimPlan {
         let mut plan = TrimPlan { references: trim.references, ..TrimPlan::default() };
         let mut chunks = self.chunks.iter().peekable();
-        while let Some((first, link)) = chunks.next() {
+        let read_up_to = self.groups().map(|(_, group)| group.last_id).min();
+        // The later chunks are a backlog that a group has not read, and that may be cold.
+        while let Some((first, link)) = chunks.next().filter(|(first, _)| Some(**first) <= read_up_to) {
             let (next, planned) = (chunks.peek().map(|(next, _)| **next), plan.entries.len());
             let goes_whole = self.takes_chunk(trim, planned, (*first, next), link);
             let is_over = trim.count_max > 0 && planned + link.live > trim.count_max;
