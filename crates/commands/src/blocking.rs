@@ -198,23 +198,6 @@ pub fn with_bounded_growth(spec: &Spec, arguments: Arguments<'_>) -> Option<Vec<
     (spec.name == "XREADGROUP").then(|| streams::with_bounded_count(arguments))?
 }
 
-/// For a blocking pop: how many elements it takes, at most `count_max`. Also returns its form with that count, if it has
-/// asked for more.
-pub fn with_count_up_to(spec: &Spec, arguments: Arguments<'_>, count_max: usize) -> (usize, Option<Vec<u8>>) {
-    let last = arguments.len() - 1;
-    // The option follows the keys and the direction, so a key of that name is not in its place.
-    let has_count = spec.flags.contains(crate::Flags::POPS_COUNT)
-        && spec.keys(arguments).into_iter().flatten().last().is_some_and(|last_key| last_key + 3 == last);
-    let count = arguments.get(last).filter(|_| has_count).and_then(keyspace::parse_integer);
-    let count = count.and_then(|count| usize::try_from(count).ok()).unwrap_or(1);
-    if count <= count_max {
-        return (count, None);
-    }
-    let (mut raw, lowered) = (Vec::new(), count_max.to_string());
-    resp::write_command(&mut raw, arguments.between(0..last).chain([lowered.as_bytes()]).collect::<Vec<_>>());
-    (count_max, Some(raw))
-}
-
 /// Whether a reply is a null. A blocking call blocks instead of sending that reply.
 pub fn is_null(reply: &[u8]) -> bool {
     matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")

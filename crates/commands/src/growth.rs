@@ -104,16 +104,6 @@ pub fn stores_optionally(spec: &Spec) -> bool {
     spec.flags.contains(Flags::STORES_OPTIONALLY)
 }
 
-/// Whether a command removes elements that only its reply holds afterwards.
-pub const fn pops(spec: &Spec) -> bool {
-    spec.flags.contains(Flags::POPS) || spec.flags.contains(Flags::POPS_COUNT)
-}
-
-/// Whether a call may remove several elements that only its reply holds afterwards.
-pub fn pops_several(spec: &Spec, arguments: Arguments<'_>) -> bool {
-    spec.flags.contains(Flags::POPS_COUNT) && crate::growth_rules::requested_count(arguments) > 1
-}
-
 /// Adds the headers of the chunks or pages in which a large value is stored.
 fn with_overhead(bytes: usize) -> usize {
     bytes.saturating_add(bytes / 100)

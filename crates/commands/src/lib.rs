@@ -73,6 +73,7 @@ mod key_scope;
 mod loaded;
 mod node;
 mod panics;
+mod pops;
 mod query;
 mod renames;
 mod reply_limit;
@@ -88,7 +89,7 @@ mod time;
 pub use args::Args;
 pub use blocking::{
     HasReply, TimeoutPosition, Wait, Waits, block_ms, has_reply, is_null, read_or_wait, servable, shorten_wait,
-    unread_bytes, wait_of, waited_keys, with_bounded_growth, with_count_up_to, with_fixed_ids,
+    unread_bytes, wait_of, waited_keys, with_bounded_growth, with_fixed_ids,
 };
 pub use cost::{Cost, list_end_bytes};
 pub use data::hashes::{FieldsetCommand, Fieldsets};
@@ -101,8 +102,8 @@ pub use error::{
 };
 pub use feed::{Change, FeedEncoder, FeedMark, StreamState, without_stream_state};
 pub use growth::{
-    TooMuchWork, allocation_estimate, grows_slightly, growth, logged_growth, may_be_slow, may_convert, pops,
-    pops_several, scans_value, stores_optionally,
+    TooMuchWork, allocation_estimate, grows_slightly, growth, logged_growth, may_be_slow, may_convert, scans_value,
+    stores_optionally,
 };
 pub use key_patterns::sorts_by_keys_elsewhere;
 pub use key_scope::{routing_keys, sort_patterns, uses_all_keys, uses_unnamed_keys};
@@ -122,6 +123,7 @@ pub use node::server::{FeedCommand, NodeCommand};
 pub use node::session::SessionCommand;
 pub use node::shard_copy::ShardCopyCommand;
 pub use panics::{PANICKED, catch_panic, tolerate_panic};
+pub use pops::{popped_count_max, pops, with_count_up_to};
 pub use query::{InPlace, PartHead, is_query_part, query_part, restrict_query};
 pub use renames::{Renamed, Renames};
 pub use run::{merge_parts, run_query, run_read, run_write, try_brief_read, try_read};

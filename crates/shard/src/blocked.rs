@@ -454,16 +454,17 @@ impl BlockedCommands {
         self.commands.get(&id).filter(|_| is_launched)
     }
 
-    /// Lowers the count of a blocked pop to `count_max`. Returns how many elements the command may remove.
+    /// Lowers the count of a blocked command to `count_max`. Returns how many elements the command may remove.
     pub(crate) fn limit_count(&mut self, id: BlockedId, count_max: usize) -> usize {
-        let Some(command) = self.commands.get_mut(&id).filter(|command| command.pops()) else { return 0 };
+        let Some(command) = self.commands.get_mut(&id) else { return 0 };
         let mut ranges = ArgumentRanges::default();
         let (spec, arguments) = command.parsed(&mut ranges);
-        let (count, lowered) = commands::with_count_up_to(spec, arguments, count_max);
-        if let Some(raw) = lowered {
+        let count = commands::popped_count_max(spec, arguments);
+        if let Some(raw) = commands::with_count_up_to(spec, arguments, count_max) {
             command.raw = raw.into();
         }
-        count
+        // The sealer has its own estimate for the readers of a stream.
+        if command.pops() { count.min(count_max) } else { 0 }
     }
 
     /// Selects up to `most` commands that wait for a key, in queue order. Each is not in flight, and waits for a value

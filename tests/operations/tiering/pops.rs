@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
 
-use super::memory_cap::LIMIT;
+use super::memory_cap::{LIMIT, write};
 use crate::harness::server::UNDER_SMALL_RLIMIT;
 use crate::harness::wire::encode;
 use crate::harness::{Client, Server, Value, wait_for};
@@ -55,5 +55,22 @@ fn a_pipeline_pops_only_what_it_can_be_sent_also_after_a_restart() {
         let popped_count = replies.filter(|reply| !reply.is_error("OOM")).count();
         assert!(popped_count > 0);
         assert_eq!(client.run("LLEN jobs"), Value::Integer(before - popped_count as i64));
+    }
+}
+
+#[test]
+fn a_group_keeps_a_backlog_that_does_not_fit_into_a_reply() {
+    const COUNT: i64 = 800;
+    let server = Server::start_program(UNDER_SMALL_RLIMIT, &LIMIT);
+    let (mut client, body) = (server.client(), "x".repeat(50_000));
+    assert_eq!(client.run("XGROUP CREATE jobs g 0 MKSTREAM"), Value::ok());
+    (0..COUNT).for_each(|_| write(&mut client, &format!("XADD jobs * one {body} two {body}")));
+    for options in ["NOACK", "", "COUNT 799 NOACK", "BLOCK 0 NOACK"] {
+        let reply = client.run(format!("XREADGROUP GROUP g c {options} STREAMS jobs >").replace("  ", " ").as_str());
+        assert!(reply.is_error("OOM"), "{options}");
+    }
+    for _ in 0..COUNT / 10 {
+        let reply = client.run("XREADGROUP GROUP g c COUNT 10 NOACK STREAMS jobs >");
+        assert_eq!(reply.elements()[0].elements()[1].elements().len(), 10);
     }
 }

@@ -27,7 +27,9 @@ pub(crate) use id::parse_id;
 use pending::{xack, xautoclaim, xclaim, xpending};
 use producers::{xcfgset, xidmprecord};
 use range::{xrange, xrevrange};
-pub(crate) use read::{find_block, resolve_dollar_ids, unread_bytes, with_bounded_count};
+pub(crate) use read::{
+    find_block, resolve_dollar_ids, returned_count_max, unread_bytes, with_bounded_count, with_total_count,
+};
 use read::{find_keys, xread, xreadgroup};
 use release::xnack;
 use trim::{xadd, xsetid, xtrim};
@@ -52,7 +54,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("XRANGE",     AtLeast(4), Keys::One(1), xrange,     "Returns the stream entries between two ids."),
     Spec::read ("XREVRANGE",  AtLeast(4), Keys::One(1), xrevrange,  "Returns the stream entries between two ids, the last one first."),
     Spec::read ("XREAD",      AtLeast(4), READ,         xread,      "Returns the stream entries of several streams behind an id of each.").waits(WAITS).across_shards(AcrossShards::StreamRead),
-    Spec::write("XREADGROUP", AtLeast(7), READ_GROUP,   xreadgroup, "Gives new or pending stream entries to a consumer of a group.").waits(Waits { has_reply: Some(read::has_reply), ..WAITS }).uses(&[KeySpecFlags::READ]).grows(read::GROWTH).across_shards(AcrossShards::StreamRead).flags(Flags::LIMITS_WORK).propagated(Propagation::Stream(StreamChange::ReadGroup)),
+    Spec::write("XREADGROUP", AtLeast(7), READ_GROUP,   xreadgroup, "Gives new or pending stream entries to a consumer of a group.").waits(Waits { has_reply: Some(read::has_reply), ..WAITS }).uses(&[KeySpecFlags::READ]).grows(read::GROWTH).across_shards(AcrossShards::StreamRead).flags(Flags::LIMITS_WORK).flags(Flags::POPS).propagated(Propagation::Stream(StreamChange::ReadGroup)),
     Spec::write("XACK",       AtLeast(4), Keys::One(1), xack,       "Acknowledges stream entries and returns how many were pending.").fast().verbatim().cheap(),
     Spec::write("XNACK",      AtLeast(7), Keys::One(1), xnack,      "Releases pending stream entries, for others to claim at once.").fast().grows_slightly(),
     Spec::read ("XPENDING",   AtLeast(3), Keys::One(1), xpending,   "Returns what a group was given and has not acknowledged.").tips(NONDETERMINISTIC),

@@ -90,7 +90,7 @@ impl Flags {
     pub const INDEX_SETTING: Self = Self(1 << 39);
     /// Shows when or how often its key was accessed, which each replica records for itself.
     pub const SHOWS_ACCESS: Self = Self(1 << 40);
-    /// Removes what it returns, but has no count.
+    /// Removes what it returns, or hands it out only once. See [`crate::popped_count_max`].
     pub(crate) const POPS: Self = Self(1 << 41);
 
     /// Whether all of these flags are set.

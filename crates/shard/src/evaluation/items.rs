@@ -248,7 +248,7 @@ impl Evaluation<'_> {
         let grown_before = self.overlay.grown_bytes();
         self.run_on_data(spec, arguments, database, false, reply).map_err(|why| Stop::Refused(why.into()))?;
         if commands::pops(spec) && !self.can_deliver(reply) {
-            let several = commands::pops_several(spec, arguments);
+            let several = commands::popped_count_max(spec, arguments) > 1;
             return Err(Stop::Refused(if several { POPS_TOO_LARGE } else { POP_TOO_LARGE }.into()));
         }
         let grows = grows || commands::may_convert(spec);

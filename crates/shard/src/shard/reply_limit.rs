@@ -8,7 +8,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use commands::Spec;
+use commands::{Flags, Group, Spec};
 use resp::{Arguments, Mark, Reply};
 
 use crate::blocked::PopLimit;
@@ -38,7 +38,7 @@ const CONCURRENT_POPS: usize = 16;
 pub(crate) struct LongestElement(AtomicUsize);
 
 impl LongestElement {
-    /// Any element counts as this long, so that short commands need no look at their arguments.
+    /// Any element counts as this long. That covers its framing, and spares short commands a look at their arguments.
     const BYTES_MIN: usize = 256;
 
     #[inline]
@@ -50,11 +50,15 @@ impl LongestElement {
         self.0.fetch_max(bytes, Relaxed);
     }
 
-    /// Records the arguments of a write.
+    /// Records the arguments of a write. Those of a stream's command may together be one entry.
     #[inline]
-    pub(crate) fn record_arguments(&self, arguments: Arguments<'_>) {
-        if arguments.raw().len() > self.bytes() {
-            self.record(arguments.iter().map(<[u8]>::len).max().unwrap_or(0));
+    pub(crate) fn record_arguments(&self, spec: &Spec, arguments: Arguments<'_>) {
+        let length = arguments.raw().len();
+        if length > self.bytes() && spec.flags.contains(Flags::DENYOOM) {
+            let longest = || arguments.iter().map(<[u8]>::len).max().unwrap_or(0);
+            // The whole length also keeps the next such command from coming here.
+            let is_one_element = arguments.len() <= 3 || commands::group_of(spec) == Group::Stream;
+            self.record(if is_one_element { length } else { longest() });
         }
     }
 }
@@ -65,10 +69,10 @@ impl Shard {
     #[inline]
     pub fn may_lose_popped(&self, spec: &Spec, arguments: Arguments<'_>, earlier_count: usize) -> bool {
         commands::pops(spec)
-            && self.may_exceed_replies(match commands::pops_several(spec, arguments) {
-                true => usize::MAX,
-                false => earlier_count + arguments.len(),
-            })
+            && self.may_exceed_replies(usize::MAX)
+            && self.may_exceed_replies(
+                commands::popped_count_max(spec, arguments).saturating_mul(earlier_count + CONCURRENT_POPS),
+            )
     }
 
     /// The limit of the blocked pops in the next batch; `None` if all data would fit into their replies.
@@ -81,8 +85,7 @@ impl Shard {
     }
 
     fn may_exceed_replies(&self, element_count: usize) -> bool {
-        let popped_bytes =
-            self.limits.longest_element.bytes().saturating_mul(element_count.saturating_add(CONCURRENT_POPS));
+        let popped_bytes = self.limits.longest_element.bytes().saturating_mul(element_count);
         let bytes = popped_bytes.min(usize::try_from(self.used_bytes()).unwrap_or(usize::MAX));
         bytes.saturating_mul(POPPED_FACTOR) > self.limits.reply_bytes_max()
     }

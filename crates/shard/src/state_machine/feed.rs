@@ -50,7 +50,7 @@ impl Propagation {
 impl Turn<'_> {
     /// Runs a command on the data, and propagates its changes.
     pub(super) fn run_write(&mut self, spec: &Spec, arguments: Arguments<'_>, context: &Context, reply: &mut Reply) {
-        self.shard.limits.longest_element.record_arguments(arguments);
+        self.shard.limits.longest_element.record_arguments(spec, arguments);
         if self.data.feed.is_none() {
             return commands::run_write(spec, &mut self.data.keyspace, arguments, context, reply);
         }

@@ -179,8 +179,19 @@ pub(crate) fn resolve_dollar_ids(k: &Keyspace, arguments: Arguments<'_>, context
 pub(crate) fn with_bounded_count(arguments: Arguments<'_>) -> Option<Vec<u8>> {
     const PENDING_MAX: usize = 1 << 16;
     let request = Request::parse(&mut Args::new(arguments, 1), &Context::of_entry(0, 0, 0), true).ok()?;
-    let (first_key, _) = scan_options(arguments).filter(|_| request.pending_max() > PENDING_MAX)?;
-    let count = (PENDING_MAX / request.streams.len()).max(1).to_string();
+    (request.pending_max() > PENDING_MAX).then(|| with_total_count(arguments, PENDING_MAX))?
+}
+
+/// How many entries a call of XREADGROUP may return.
+pub(crate) fn returned_count_max(arguments: Arguments<'_>) -> usize {
+    let request = Request::parse(&mut Args::new(arguments, 1), &Context::of_entry(0, 0, 0), true);
+    request.map_or(0, |request| request.count.saturating_mul(request.streams.len()).min(request.bounds.count))
+}
+
+/// A call of XREADGROUP with a COUNT that divides this many entries among its streams. Each gets at least one.
+pub(crate) fn with_total_count(arguments: Arguments<'_>, total_count: usize) -> Option<Vec<u8>> {
+    let (first_key, _) = scan_options(arguments)?;
+    let count = total_count.checked_div((arguments.len() - first_key) / 2)?.max(1).to_string();
     let mut words: Vec<_> = arguments.iter().collect();
     // The last COUNT before STREAMS wins.
     words.splice(first_key - 1..first_key - 1, [b"COUNT", count.as_bytes()]);

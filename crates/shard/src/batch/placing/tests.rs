@@ -173,6 +173,8 @@ fn a_batch_pops_only_as_many_elements_as_the_node_can_send() {
     assert_eq!(served(&["BLPOP k 100"; 9]), ["BLPOP k 100"; 3]);
     assert_eq!(served(&["BLMPOP 0 1 k LEFT COUNT 100"; 9]), ["BLMPOP 0 1 k LEFT COUNT 3"]);
     assert_eq!(served(&["BLMPOP 0 3 k COUNT 100 LEFT"]), ["BLMPOP 0 3 k COUNT 100 LEFT"]);
+    let read = "XREADGROUP GROUP g c BLOCK 0 STREAMS k >";
+    assert_eq!(served(&[read; 9]), vec![read.replace("STREAMS", "COUNT 3 STREAMS"); 9]);
 
     let mut blocked = limited(&["BLPOP k 0"]);
     blocked.relayed_element_bytes = 2 << 20;
