@@ -21,10 +21,11 @@ const ATTEMPTS_MAX: usize = 8;
 /// Longer than the resolution of modification times.
 const SETTLE: Duration = Duration::from_millis(20);
 
-/// How much memory a trial of sled's directory may take: 128 MiB for the largest file.
+/// How much memory a trial of sled's directory may take.
 pub(crate) fn memory_bytes(raft: &Path) -> u64 {
     const BYTES_MIN: u64 = 32 << 20;
-    BYTES_MIN + fs::metadata(raft.join("db")).map_or(0, |file| file.len().min(FILE_BYTES_MAX)) * 3 / 8
+    const BYTES_MAX: u64 = 128 << 20;
+    (BYTES_MIN + fs::metadata(raft.join("db")).map_or(0, |file| file.len()) * 3 / 2).min(BYTES_MAX)
 }
 
 /// Asks for a copy of sled's directory.

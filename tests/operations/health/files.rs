@@ -345,13 +345,17 @@ fn a_check_right_after_a_deletion_reports_it_and_ends_no_node() {
 #[test]
 fn a_check_says_which_file_it_has_not_verified() {
     let (mut server, admin) = alone("");
-    admin.says("check", 0, "equal and readable");
     cap_tightly(&mut server);
+    admin.says("check", 0, "equal and readable");
+    let mut client = server.client();
+    let value = vec![1; 1 << 20];
+    assert!((0..=u8::MAX).any(|key| client.call(&[b"SET", &[key], &value]).is_error("OOM")), "the memory is full");
     // INFO makes the node measure its memory.
     server.client().run("INFO memory");
     admin.says("check", 5, "not all files were verified");
     let result: serde_json::Value = serde_json::from_str(&admin.run("--json check").1).unwrap();
     assert_eq!(result["omissions"].as_array().map(Vec::len), Some(1));
+    assert_eq!(client.run("FLUSHALL"), Value::ok());
     admin.await_status(0, "has not verified that raft/db opens, because the node has too little free memory");
 }
 
