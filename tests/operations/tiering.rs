@@ -134,6 +134,7 @@ fn hot_keys_stay_in_memory_and_a_cold_key_becomes_hot() {
     for line in ["EXISTS {t}s99", "TTL {t}s99", "EXPIRE {t}s99 999", "SET {t}s98 x", "DEL {t}h99", "LLEN {t}list"] {
         assert!(!writer.run(line).is_error(""), "{line}");
     }
+    assert!((10..=40).contains(&number(&server, "cairn_cold_hits")));
     assert!(loads >= 10 && number(&server, "cairn_cold_loads") <= loads + 20);
 }
 

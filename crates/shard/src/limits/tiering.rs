@@ -55,6 +55,8 @@ pub struct Tiering {
     thrashing_count: AtomicU64,
     /// The last flush of the store has failed.
     is_failing: AtomicBool,
+    /// How many reads of clients have found a cold value.
+    pub cold_hit_count: AtomicU64,
     shares: Mutex<Vec<Weak<Share>>>,
 }
 

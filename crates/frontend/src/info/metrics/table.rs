@@ -204,6 +204,11 @@ const MEMORY: &[Metric] = &[
         Always(|node| node.stats.tiering.stats().write_count as f64),
     ),
     counter(
+        "cairn_cold_hits_total",
+        "Reads of clients that have found a cold value, or a list or stream with cold chunks.",
+        Always(|node| node.stats.tiering.cold_hit_count.load(Ordering::Relaxed) as f64),
+    ),
+    counter(
         "cairn_cold_loads_total",
         "Values and chunks that were read from the spill file, also for snapshots.",
         Always(|node| node.stats.tiering.stats().read_count as f64),

@@ -128,6 +128,7 @@ fn tiering(node: &Service, lines: &mut Lines) {
     lines.add("cairn_cold_bytes", cold_bytes);
     lines.add("cairn_spill_file_bytes", stats.file_bytes);
     lines.add("cairn_spills", stats.write_count);
+    lines.add("cairn_cold_hits", node.stats.tiering.cold_hit_count.load(Ordering::Relaxed));
     lines.add("cairn_cold_loads", stats.read_count);
     lines.add("cairn_cold_load_usec", stats.read_ns / 1000);
     let replicas = node.control.replicas();

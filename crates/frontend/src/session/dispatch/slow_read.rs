@@ -61,11 +61,11 @@ impl Session {
         (right, is_scan): (ReadRight, bool),
         exchange: &mut Exchange,
     ) -> Next {
-        if !std::mem::take(&mut exchange.has_loaded)
-            && context.has_met_cold_value.get()
-            && let Some(load) = self.wait_for_cold_values(keyspace, (spec, arguments), exchange)
-        {
-            return load;
+        if !std::mem::take(&mut exchange.has_loaded) && context.has_met_cold_value.get() {
+            self.node.stats.tiering.cold_hit_count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+            if let Some(load) = self.wait_for_cold_values(keyspace, (spec, arguments), exchange) {
+                return load;
+            }
         }
         // Track the keys BEFORE the lock is released, so that no later change is missed.
         self.tracking.record_read(&self.node, &self.client, spec, arguments, &context);
