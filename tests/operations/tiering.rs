@@ -121,6 +121,8 @@ fn hot_keys_stay_in_memory_and_a_cold_key_becomes_hot() {
     fill(&mut client);
     assert_eq!(client.run("CONFIG SET maxmemory-resident 2mb"), Value::ok());
     await_limit(&server);
+    // With its cold chunks and the new keys, what cannot be spilled would leave the hot keys no room.
+    assert_eq!(client.run("DEL {t}stream"), Value::Integer(1));
     let mut read_hot = || (0..20).for_each(|n| assert_eq!(client.run(&format!("GET {{t}}s{n}")).text(), value("s", n)));
     read_hot();
     let loads = number(&server, "cairn_cold_loads");
@@ -134,8 +136,11 @@ fn hot_keys_stay_in_memory_and_a_cold_key_becomes_hot() {
     for line in ["EXISTS {t}s99", "TTL {t}s99", "EXPIRE {t}s99 999", "SET {t}s98 x", "DEL {t}h99", "LLEN {t}list"] {
         assert!(!writer.run(line).is_error(""), "{line}");
     }
-    assert!((10..=40).contains(&number(&server, "cairn_cold_hits")));
-    assert!(loads >= 10 && number(&server, "cairn_cold_loads") <= loads + 20);
+    let hits = number(&server, "cairn_cold_hits");
+    let all_loads = number(&server, "cairn_cold_loads");
+    assert!(loads >= 10 && all_loads <= loads + 20, "{loads}, then {all_loads}");
+    // LLEN finds a cold list, and may load nothing.
+    assert!((10..=all_loads + 1).contains(&hits), "{hits} of {all_loads}");
 }
 
 #[test]

@@ -348,14 +348,13 @@ fn a_check_says_which_file_it_has_not_verified() {
     cap_tightly(&mut server);
     admin.says("check", 0, "equal and readable");
     let mut client = server.client();
-    let value = vec![1; 1 << 20];
-    assert!((0..=u8::MAX).any(|key| client.call(&[b"SET", &[key], &value]).is_error("OOM")), "the memory is full");
     // INFO makes the node measure its memory.
-    server.client().run("INFO memory");
+    while server.info("cairn_node_headroom_bytes").parse::<u64>().unwrap() > 30 << 20 {
+        assert!(!client.call(&[b"RPUSH", b"filler", &[1; 50_000]]).is_error(""));
+    }
     admin.says("check", 5, "not all files were verified");
     let result: serde_json::Value = serde_json::from_str(&admin.run("--json check").1).unwrap();
     assert_eq!(result["omissions"].as_array().map(Vec::len), Some(1));
-    assert_eq!(client.run("FLUSHALL"), Value::ok());
     admin.await_status(0, "has not verified that raft/db opens, because the node has too little free memory");
 }
 
