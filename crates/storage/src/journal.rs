@@ -95,7 +95,7 @@ impl Journal {
     /// start number `start` must be larger than in any earlier call, and sled must have stored it.
     pub(crate) fn begin(dir: &Path, file_bytes: u64, (last, start): (u64, u64), pins: Pins) -> Result<Self, Error> {
         let samples = Arc::new(Samples::new(dir.to_path_buf()));
-        pins.last_payloads().for_each(|payload| samples.add(payload));
+        pins.last_payloads().for_each(|payload| samples.add_verified(payload));
         let mut journal = Self {
             dir: dir.to_path_buf(),
             file_bytes,

@@ -57,6 +57,16 @@ impl Samples {
         *verified = None;
     }
 
+    /// Records a payload that the start has just read, as the only sample of its segment.
+    pub(super) fn add_verified(&self, payload: Pointer) {
+        let sampled = Sampled { first: payload, places: vec![payload], verified: self.modified(payload.segment) };
+        self.segments.lock().insert(payload.segment, sampled);
+    }
+
+    fn modified(&self, segment: u32) -> Option<SystemTime> {
+        fs::metadata(path_of(&self.dir, segment)).and_then(|metadata| metadata.modified()).ok()
+    }
+
     /// Drops the samples of a segment. Call it BEFORE the segment is overwritten, resized or removed.
     pub(super) fn forget(&self, segment: u32) {
         self.segments.lock().remove(&segment);
@@ -73,12 +83,12 @@ impl Samples {
     }
 
     fn verify_segment(&self, segment: u32, sampled: &Sampled) -> Option<Error> {
-        let path = path_of(&self.dir, segment);
-        let modified = fs::metadata(&path).and_then(|metadata| metadata.modified()).ok()?;
+        let modified = self.modified(segment)?;
         if sampled.verified == Some(modified) {
             return None;
         }
-        let mut reader = PayloadReader::for_samples(&self.dir);
+        let is_long = sampled.first.length > BLOCK_BYTES;
+        let mut reader = if is_long { PayloadReader::new(&self.dir) } else { PayloadReader::for_samples(&self.dir) };
         let read = sampled.places.iter().try_for_each(|place| reader.read(*place, |_| ()));
         let mut segments = self.segments.lock();
         // The log thread may have begun to reuse the segment meanwhile.
@@ -92,7 +102,7 @@ impl Samples {
             }
             Err(error) if error.kind() == ErrorKind::InvalidData => {
                 segments.remove(&segment);
-                Some(Error::damaged(&path, "another program has written to it"))
+                Some(Error::damaged(&path_of(&self.dir, segment), "another program has written to it"))
             }
             Err(_) => None,
         }
