@@ -21,7 +21,7 @@ use crate::entry::{CommandHead, Item, PreconditionRef, Reader};
 use crate::limits::cold_loads::{FollowerLoads, load_bytes_max};
 use crate::limits::memory::Admission;
 use crate::refusals::{NODE_OOM, OOM, POP_TOO_LARGE};
-use crate::shard::reply_limit::SHORT_REPLY_BYTES;
+use crate::shard::reply_limit::{REPLY_BYTES_MIN, SHORT_REPLY_BYTES};
 use crate::transaction::{KeySet, Obstacle};
 
 /// How much a write may read again, because it names a key more than once.
@@ -260,9 +260,10 @@ impl Evaluation<'_> {
 
     /// Whether a reply is whole, and the node has the memory to send it with the earlier replies of the batch.
     fn can_deliver(&self, reply: &Reply) -> bool {
-        !reply.has_overflowed()
-            && (reply.len() <= SHORT_REPLY_BYTES
-                || self.shard.stats.node.memory.has_room_for_buffer(2 * (self.reply_bytes + reply.len())))
+        let bytes = self.reply_bytes + reply.len();
+        // Clients must be able to drain a node that has no memory to spare.
+        let is_short = reply.len() <= SHORT_REPLY_BYTES || bytes <= REPLY_BYTES_MIN;
+        !reply.has_overflowed() && (is_short || self.shard.stats.node.memory.has_room_for_buffer(2 * bytes))
     }
 
     /// Fails if the budget has no room for what a command is estimated to allocate, or if the command is too slow.
