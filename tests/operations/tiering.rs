@@ -210,6 +210,18 @@ fn a_damaged_spill_file_never_becomes_a_reply() {
 }
 
 #[test]
+fn a_truncated_spill_file_is_noticed_before_a_client_needs_it() {
+    let mut server = Server::start(&LIMIT);
+    let mut client = server.client();
+    (0..COUNT).for_each(|n| assert_eq!(client.run(&format!("SET s{n} {}", value("s", n))), Value::ok()));
+    wait_for("the limit", || (number(&server, "cairn_resident_bytes") <= LIMIT_BYTES).then_some(()));
+    File::create(spill_file(&server)).unwrap();
+    wait_for("a restart", || (server.process().output().matches("Ready to accept").count() == 2).then_some(()));
+    let mut client = server.client();
+    (0..COUNT).for_each(|n| assert_eq!(client.run(&format!("GET s{n}")).text(), value("s", n)));
+}
+
+#[test]
 fn data_does_not_grow_while_the_spill_file_cannot_be_written() {
     let server = Server::start(&LIMIT);
     fs::create_dir(spill_file(&server)).unwrap();

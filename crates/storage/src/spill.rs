@@ -47,6 +47,8 @@ pub struct SpillFile {
     length_bytes: AtomicU64,
     /// The file keeps the length that the previous process has left, until [`Self::release_unused`].
     keeps_length: AtomicBool,
+    /// Another program has shortened the file.
+    is_truncated: AtomicBool,
     /// The block around which the file was last read ahead.
     ahead_block: AtomicU64,
     counters: Counters,
@@ -111,7 +113,7 @@ impl SpillFile {
     }
 
     fn with(path: PathBuf, file: OnceLock<File>) -> Arc<Self> {
-        let (table, writing, length_bytes, keeps_length, counters) = Default::default();
+        let (table, writing, length_bytes, keeps_length, is_truncated, counters) = Default::default();
         Arc::new(Self {
             path,
             file,
@@ -119,6 +121,7 @@ impl SpillFile {
             writing,
             length_bytes,
             keeps_length,
+            is_truncated,
             ahead_block: u64::MAX.into(),
             counters,
         })
@@ -163,7 +166,7 @@ impl SpillFile {
         self.write_blocks(&self.writing.lock())
     }
 
-    fn write_blocks(&self, _writing: &MutexGuard<'_, ()>) -> io::Result<()> {
+    fn write_blocks(&self, writing: &MutexGuard<'_, ()>) -> io::Result<()> {
         loop {
             let Some((block, bytes)) = self.table.lock().next_unwritten() else { return Ok(()) };
             if self.file.get().is_none() {
@@ -171,18 +174,31 @@ impl SpillFile {
                 self.length_bytes.store(length_bytes, Relaxed);
                 self.file.get_or_init(|| file);
             }
+            // The write may restore the length, and so hide the damage.
+            self.look_for_truncation(writing);
             self.opened().write_all_at(&bytes, position(block, 0))?;
             self.length_bytes.fetch_max(position(block + 1, 0), Relaxed);
             self.table.lock().record_written(block, &bytes);
         }
     }
 
+    fn look_for_truncation(&self, _writing: &MutexGuard<'_, ()>) {
+        let found = self.file.get().and_then(|file| file.metadata().ok());
+        if found.is_some_and(|found| found.len() < self.length_bytes()) {
+            self.is_truncated.store(true, Relaxed);
+        }
+    }
+
     /// Shrinks the file a little if it has too much dead room. Returns whether it is still too long.
     ///
     /// # Errors
-    /// If a block cannot be read back as it was written.
+    /// If a block cannot be read back as it was written, or if the file was truncated.
     pub fn compact(&self) -> io::Result<bool> {
         let Some(writing) = self.writing.try_lock() else { return Ok(false) };
+        self.look_for_truncation(&writing);
+        if self.is_truncated.load(Relaxed) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "another program has truncated it"));
+        }
         for _ in 0..COMPACTED_BLOCKS_MAX {
             let Some(block) = self.table.lock().next_to_compact() else { break };
             // A full disk is reported by `flush`.
