@@ -45,6 +45,16 @@ fn peers_accept_a_node_that_restarts_with_the_rotated_secret() {
     trio.write_somewhere(&[0, 2], &[b"SET", b"key", b"2"]);
 }
 
+/// These nodes have their secret in a flag, so a restart would bring the first one back.
+fn await_only_unsaved_secret(admin: &Admin) {
+    wait_for("no other problem", || {
+        let status: serde_json::Value = serde_json::from_str(&admin.run("--json status").1).ok()?;
+        let problems = status["problems"].as_array()?;
+        let is_unsaved = |problem: &serde_json::Value| problem.to_string().contains("with its former cluster-secret");
+        (problems.len() == 3 && problems.iter().all(is_unsaved)).then_some(())
+    });
+}
+
 #[test]
 fn no_member_may_stop_while_a_sidecar_has_the_former_secret() {
     let trio = Trio::start(&["--cluster-secret", "first", "--admin-port", FREE_PORT]);
@@ -57,7 +67,7 @@ fn no_member_may_stop_while_a_sidecar_has_the_former_secret() {
     admin.says("ok-to-stop", 5, "NO");
     sidecar.kill();
     let _sidecar = proxy_only::start(&[trio.nodes[0].port], &["--cluster-secret", "second"]);
-    admin.await_status(0, "OK");
+    await_only_unsaved_secret(&admin);
 }
 
 #[test]
@@ -70,5 +80,5 @@ fn the_status_reports_a_secret_that_only_one_node_has() {
     admin.await_status(5, "has a secret that other nodes lack");
     admin.says(&format!("ok-to-stop {}", address(trio.nodes[0].port)), 5, "NO");
     trio.nodes[1..].iter().for_each(change);
-    admin.await_status(0, "OK");
+    await_only_unsaved_secret(&admin);
 }

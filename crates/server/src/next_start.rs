@@ -137,7 +137,7 @@ fn check_outputs(settings: &Settings) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether the peers would accept the next process. A secret that only CONFIG SET has changed has a warning of its own.
+/// Whether the peers would accept the next process. A secret that only CONFIG SET has changed has a problem of its own.
 fn keeps_secret(config: &Config, next: &Settings) -> bool {
     let now = config.current();
     let is_shared = now.has_peers() || !now.cluster_secret.is_empty() || !now.masterauth.is_empty();

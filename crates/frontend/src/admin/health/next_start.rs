@@ -39,8 +39,20 @@ impl NextStart {
             let text = format!("the files were edited, so the next start changes {}", edits.join(", "));
             warning(first, text, "check that clients can work with the change and restart, or undo the edit")
         });
-        Self { is_harmful: problem.is_some(), problem, warning }
+        Self { is_harmful: problem.is_some(), problem: problem.or_else(|| of_unsaved_secret(node)), warning }
     }
+}
+
+/// Reports a secret for peers that only CONFIG SET has changed. The peers forget the previous one.
+fn of_unsaved_secret(node: &Service) -> Option<Problem> {
+    let name = if node.config.current().cluster_secret.is_empty() { "masterauth" } else { "cluster-secret" };
+    let is_unsaved = node.config.unsaved_secrets().contains(&name) && !node.control.other_nodes().is_empty();
+    is_unsaved.then(|| {
+        let text = format!("would restart with its former {name}, which the other nodes stop accepting");
+        let advice = "send it CONFIG REWRITE, or change the secret where its configuration comes from and restart it";
+        // That restart may be the remedy.
+        Problem { allows_restart: true, ..problem("member", text, advice) }
+    })
 }
 
 /// The error has the cause and the advice.
