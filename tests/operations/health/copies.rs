@@ -246,7 +246,9 @@ fn a_copy_of_a_wrong_master_fences_nobody_not_even_after_a_restart() {
 
     admin.says("check", 5, &format!("{} differs", address(trio.nodes[correct].port)));
     admin.await_status(5, "the master may be wrong");
-    assert_eq!(trio.nodes[correct].client().run("GET order").text(), "paid");
+    // It keeps its copy for a failover, but no client reads what all other nodes contradict.
+    assert!(trio.nodes[correct].client().run("GET order").is_error(DIFFERS));
+    assert!(page(port_of(&trio.nodes[correct], "http-port"), "/readyz").1.contains("differs"));
 
     // Only the disputed replica has the whole log, so it wins the election. Clients keep the data that they have seen.
     trio.nodes[copy].kill();
@@ -257,6 +259,7 @@ fn a_copy_of_a_wrong_master_fences_nobody_not_even_after_a_restart() {
     let name = address(trio.nodes[correct].port);
     wait_for("a failover", || (admin.run(&format!("failover --to {name}")).0 == 0).then_some(()));
     assert_eq!(trio.write_somewhere(&[correct, copy], &[b"SET", b"last", b"2"]).0, correct);
+    assert_eq!(trio.nodes[correct].client().run("GET order").text(), "paid");
 }
 
 #[test]

@@ -108,7 +108,7 @@ impl ControlPlane {
         };
         Profile {
             priority: self.priority(node),
-            is_announced: announced.announced && !home.shard.checks.is_fenced(),
+            is_announced: announced.announced && !home.is_outnumbered(),
             host: host.to_owned(),
             port,
             serving_term: if home.leads() { home.leading_term.load(Ordering::Acquire) } else { 0 },

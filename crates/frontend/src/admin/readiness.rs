@@ -37,7 +37,7 @@ fn stalled_slots(node: &Service) -> usize {
 /// Whether the home replica serves no read because of the last check.
 fn refuses_reads(node: &Service) -> bool {
     let (home, is_linearizable) = (node.control.home(), node.config.current().replication.has_linearizable_reads);
-    !home.leads() && (home.shard.checks.is_fenced() || is_linearizable && home.shard.checks.is_suspect())
+    !home.leads() && (home.is_outnumbered() || is_linearizable && home.shard.checks.is_suspect())
 }
 
 /// Outside of a cluster: whether a follower needs read points, and has only an interim leader.

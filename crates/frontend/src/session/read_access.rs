@@ -127,7 +127,7 @@ impl<'a> ReadAccess<'a> {
                 }
                 ServingState::Leading => ReadObstacle::UnconfirmedLeadership,
                 _ if forbids_stale && shard.checks.is_suspect() => ReadObstacle::Differs,
-                _ if shard.checks.is_fenced() => ReadObstacle::Differs,
+                _ if replica.is_outnumbered() => ReadObstacle::Differs,
                 _ if matches!(barrier, Barrier::ReadPoint(_)) => return ReadRight::Fresh,
                 _ if shard.checks.is_disputed() => ReadObstacle::NoReadPoint,
                 _ if forbids_stale && (!confirmed || replica.group().is_some()) => ReadObstacle::NoReadPoint,

@@ -54,6 +54,19 @@ impl Replica {
         self.shard.checks.is_fenced() || self.shard.checks.is_unconfirmed() && !self.leads()
     }
 
+    /// Whether the last check forbids this follower to answer reads. It is fenced, or it alone differs from two or more
+    /// members whose copies are not independent.
+    #[inline]
+    pub fn is_outnumbered(&self) -> bool {
+        let checks = &self.shard.checks;
+        let is_alone = || checks.record().is_some_and(|record| record.is_complete && record.differing.len() == 1);
+        let has_witness = || {
+            let status = self.status();
+            status.voters.len() + status.learners.len() > 2
+        };
+        checks.is_fenced() || checks.is_unconfirmed() && !self.leads() && is_alone() && has_witness()
+    }
+
     /// Whether the replica would keep its data on a disk that it cannot write. It then falls behind and waits for that
     /// disk, and must not limit its leader meanwhile.
     pub fn cannot_spill(&self) -> bool {
