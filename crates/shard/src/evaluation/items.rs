@@ -247,15 +247,18 @@ impl Evaluation<'_> {
         }
         let grown_before = self.overlay.grown_bytes();
         self.run_on_data(spec, arguments, database, false, reply).map_err(|why| Stop::Refused(why.into()))?;
-        if commands::pops(spec) && !self.can_deliver(reply) {
-            let several = commands::popped_count_max(spec, arguments) > 1;
-            return Err(Stop::Refused(if several { POPS_TOO_LARGE } else { POP_TOO_LARGE }.into()));
-        }
         let grows = grows || commands::may_convert(spec);
         let is_too_much = grows && !self.budget.fits(&self.overlay, 0)
             || (grows || commands::grows_slightly(spec))
                 && self.budget.growth_refusal(&self.overlay, grown_before).is_some();
-        if is_too_much { Err(Stop::Refused(NODE_OOM.into())) } else { Ok(()) }
+        if is_too_much {
+            return Err(Stop::Refused(NODE_OOM.into()));
+        }
+        if commands::pops(spec) && !self.can_deliver(reply) {
+            let several = commands::popped_count_max(spec, arguments) > 1;
+            return Err(Stop::Refused(if several { POPS_TOO_LARGE } else { POP_TOO_LARGE }.into()));
+        }
+        Ok(())
     }
 
     /// Whether a reply is whole, and the node has the memory to send it with the earlier replies of the batch.
