@@ -488,6 +488,7 @@ fn a_disk_without_inodes_is_a_problem() {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn a_start_with_cold_values_needs_no_further_space() {
     const COUNT: usize = 300;
     let Some(mut server) = OnSmallDisk::start_as_or_skip(2 * DISK_MIB, &["--maxmemory-resident", "2mb"]) else {

@@ -88,7 +88,7 @@ fn a_lone_server_saves_its_keys_when_it_stops_without_its_files() {
     let acknowledged = 1 + std::iter::from_fn(increment).count();
     assert!(process.end().success());
     let said = process.output();
-    let rescued = advised(&said, "saved in ").split(": to serve").next().expect("a path");
+    let rescued = advised(&said, "saved in ").split(". If no other").next().expect("a path");
     let new = Directory::new();
     fs::rename(rescued, new.join("dump.rdb")).expect("it is the test's");
     let saved = run(new.path(), &["--dir", "."], &["GET a"]).expect("it starts").text();
