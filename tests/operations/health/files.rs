@@ -314,7 +314,7 @@ fn has_rescued(server: &Server, value: &[u8]) -> bool {
     let is_rescued =
         |path: &PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("rescued-"));
     let rescued = files_in(data(server)).into_iter().find(is_rescued).expect("the rescued file");
-    fs::read(rescued).unwrap().windows(value.len()).any(|bytes| bytes == value)
+    fs::read(rescued).expect("it is readable").windows(value.len()).any(|bytes| bytes == value)
 }
 
 #[test]
