@@ -2,6 +2,7 @@
 
 mod field_expiry;
 mod flow_control;
+mod long_loads;
 mod memory_cap;
 mod pops;
 mod without_limit;

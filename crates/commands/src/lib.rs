@@ -61,6 +61,7 @@
 
 mod args;
 mod blocking;
+mod chunks;
 mod cost;
 mod data;
 mod describe;
@@ -91,6 +92,7 @@ pub use blocking::{
     HasReply, TimeoutPosition, Wait, Waits, block_ms, has_reply, is_null, read_or_wait, servable, shorten_wait,
     unread_bytes, wait_of, waited_keys, with_bounded_growth, with_fixed_ids,
 };
+pub use chunks::chunk_count_max;
 pub use cost::{Cost, list_end_bytes};
 pub use data::hashes::{FieldsetCommand, Fieldsets};
 pub use data::keys::loaded_values::is_built_in_type;

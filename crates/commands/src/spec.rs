@@ -26,6 +26,7 @@ use resp::{Arguments, Reply};
 
 use crate::args::Args;
 use crate::blocking::Waits;
+use crate::chunks::{ChunkRule, FEW_CHUNKS};
 use crate::cost::Cost;
 use crate::error::CommandResult;
 use crate::node::cluster::ClusterCommand;
@@ -249,6 +250,7 @@ pub struct Spec {
     pub(crate) grows_slightly: bool,
     pub(crate) converts: bool,
     pub(crate) scans_value: bool,
+    pub(crate) chunks: ChunkRule,
     /// What the time and the reply of a call depend on.
     pub cost: fn(Arguments<'_>) -> Cost,
     /// How the command runs when its data is on several shards.
@@ -283,6 +285,7 @@ impl Spec {
             grows_slightly: false,
             converts: false,
             scans_value: false,
+            chunks: FEW_CHUNKS,
             cost: |_| Cost::Unknown,
             across_shards: AcrossShards::Whole,
             database_use: DatabaseUse::Selected,
@@ -379,6 +382,12 @@ impl Spec {
     /// See [`crate::scans_value`].
     pub(crate) const fn scans_value(mut self) -> Self {
         self.scans_value = true;
+        self
+    }
+
+    /// See [`crate::chunk_count_max`].
+    pub(crate) const fn visits(mut self, chunks: ChunkRule) -> Self {
+        self.chunks = chunks;
         self
     }
 

@@ -257,6 +257,8 @@ pub struct Settings {
     pub replica_check_seconds: u64,
     /// `maxmemory-resident`
     pub resident_bytes_max: u64,
+    /// `cold-load-timeout`
+    pub cold_load_timeout_ms: u64,
     /// The client addresses of all voters that form the shard, including this node; empty: this node is the only one.
     pub initial_members: Vec<Member>,
     /// How many replicas each master gets if `initial_members` form a cluster.

@@ -724,6 +724,7 @@ pub const PARAMS: &[Param] = &[
     eviction::SAMPLES,
     eviction::TENACITY,
     eviction::RESIDENT,
+    eviction::COLD_LOAD_TIMEOUT,
     Param::new(
         "lfu-log-factor",
         DirectiveScope::Shard,

@@ -31,6 +31,7 @@ pub use platform::{
 pub use shard::{
     CrashMarker, DIGEST_VERSION, FileServer, ImportStopped, ItemId, LogItem, LogItems, MemorySample, MigrationOutcome,
     Probe, Replay, Replica, RequestId, SlotOwnership, SpillStats, SpillStore, SpillToMemory, SpilledBytes,
-    TransactionEvent, TransactionHistory, TransactionId, TransactionStep, entry_check, entry_time_ms, fork_entry,
-    is_fork_entry, logged_users, migrations_in, newest_entry_time_ms, snapshot_check, snapshot_time_ms, tolerate_panic,
+    TransactionEvent, TransactionHistory, TransactionId, TransactionStep, check_load_timeout, entry_check,
+    entry_time_ms, fork_entry, is_fork_entry, logged_users, migrations_in, newest_entry_time_ms, snapshot_check,
+    snapshot_time_ms, tolerate_panic,
 };

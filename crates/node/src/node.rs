@@ -103,6 +103,7 @@ impl Node {
         if let Some(store) = start.spill_store {
             setup.stats().tiering.set_store(store);
             setup.stats().tiering.set_limit(config.current().resident_bytes_max);
+            setup.stats().tiering.set_load_timeout(config.current().cold_load_timeout_ms);
         }
         let workers = Workers::start(&threads)?;
         let (run, run_id) = draw_run_id(&*start.random);

@@ -99,6 +99,7 @@ impl SpillStore for Store {
 
 impl SpilledBytes for Stored {
     fn read(&self) -> Vec<u8> {
+        node::check_load_timeout();
         self.0.read().unwrap_or_else(|why| start_again(self.0.file(), &why))
     }
 

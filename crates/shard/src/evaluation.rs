@@ -48,6 +48,7 @@ use crate::entry::{self, Header, Reader};
 use crate::exactly_once::RequestTag;
 use crate::exactly_once::marker::Marker;
 use crate::exactly_once::table::{REQUEST_BYTES_MAX, ReplyTable};
+use crate::limits::load_timeout::LoadTimer;
 use crate::op::Op;
 use crate::route::Route;
 use crate::scripts::ScriptTable;
@@ -127,6 +128,7 @@ fn evaluate_in(
         header: Header { now_ms, ..header },
         overlay,
         budget: Budget::new(shard),
+        load_timer: LoadTimer::default(),
         scripts: data.scripts.table.clone(),
         callers: data.scripts.callers.clone(),
         requests: ReplyTable::default(),
@@ -169,6 +171,8 @@ struct Evaluation<'a> {
     header: Header,
     overlay: Overlay<'a>,
     budget: Budget<'a>,
+    /// The time that the current item has taken to load cold values.
+    load_timer: LoadTimer,
     /// Private copies of the script cache, of the cached ACL rules, and of the sessions that the batch uses.
     scripts: ScriptTable,
     callers: ScriptTable,
@@ -278,6 +282,7 @@ impl Evaluation<'_> {
         reader.skip_item().expect(STAGED);
         let item = self.staged.slice_ref(&start[..start.len() - reader.rest().len()]);
         self.client.has_request = tag.is_some();
+        self.load_timer = self.shard.limits.residency.node.load_timer();
         // A blocked client keeps its place, or a later command would take its element.
         let must_wait = follows_deferred || !self.client.is_blocked && self.is_full();
         if is_last && !must_wait && commands::catch_panic(|| self.may_stay_plain(&item)) == Some(true) {

@@ -92,6 +92,7 @@ pub use keyspace::{SpillStats, SpillStore, SpilledBytes};
 pub use limits::flow_control::WriteQuota;
 pub use limits::frozen_views::ViewGuard;
 pub use limits::headroom::Headroom;
+pub use limits::load_timeout::{LoadTimedOut, LoadTimer, check_load_timeout};
 pub use limits::memory::{Admission, MemoryGauge};
 pub use limits::node_memory::{MemorySample, NodeMemory};
 pub use limits::tiering::Tiering;

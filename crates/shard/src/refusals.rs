@@ -16,6 +16,9 @@ pub const NODE_OOM: &str = "OOM command not allowed when a node of the shard is 
     cgroup or rlimit: send smaller batches, delete keys or add memory (see cairn_node_headroom_bytes in INFO).";
 /// The reply to a pop whose element the node could not send.
 pub(crate) const POP_TOO_LARGE: &str = "OOM the reply would exceed the memory for this client, so nothing was popped";
+/// The same for a pop of several elements.
+pub(crate) const POPS_TOO_LARGE: &str =
+    "OOM the reply would exceed the memory for this client, so nothing was popped: lower the count";
 /// A leader's reply to a write when the log makes no progress although a majority answers.
 pub(crate) const STALLED: &str = "MISCONF The disk that holds the data directory, here or on most replicas, has not \
     answered for a minute: the write was not done.";

@@ -83,6 +83,7 @@ async fn seal<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, group: raft::
                 replica.shard.limits.memory.set_effort(node.eviction_effort());
                 replica.shard.changes.backlog.set_retained_bytes(node.backlog_bytes());
                 replica.shard.limits.residency.node.set_limit(node.resident_bytes_max());
+                replica.shard.limits.residency.node.set_load_timeout(node.cold_load_timeout_ms());
                 replica.shard.batches.set_in_flight_max(node.in_flight_max());
                 step_down_if_clock_is_wrong(&node, &replica);
                 if node.has_linearizable_reads() {

@@ -11,6 +11,7 @@ use resp::Reply;
 
 use crate::args::Args;
 use crate::blocking::{TimeoutPosition, Waits};
+use crate::chunks::ALL_CHUNKS;
 use crate::cost;
 use crate::data::pops::Pops;
 use crate::error::{CommandError, CommandResult};
@@ -42,15 +43,15 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("LRANGE",    Exactly(4), Keys::One(1), lrange,    "Returns a range of elements of a list."),
     Spec::read ("LPOS",      AtLeast(3), Keys::One(1), lpos,      "Returns the indexes of equal elements of a list."),
     Spec::write("LSET",      Exactly(4), Keys::One(1), lset,      "Replaces an element of a list.").denyoom().verbatim(),
-    Spec::write("LINSERT",   Exactly(5), Keys::One(1), linsert,   "Adds an element beside another one of a list.").denyoom().uses(&[KeySpecFlags::ADD]).scans_value().verbatim(),
-    Spec::write("LREM",      Exactly(4), Keys::One(1), lrem,      "Removes equal elements from a list.").uses(&[KeySpecFlags::DISCARD]).scans_value().verbatim().linear(),
+    Spec::write("LINSERT",   Exactly(5), Keys::One(1), linsert,   "Adds an element beside another one of a list.").denyoom().uses(&[KeySpecFlags::ADD]).scans_value().verbatim().visits(ALL_CHUNKS),
+    Spec::write("LREM",      Exactly(4), Keys::One(1), lrem,      "Removes equal elements from a list.").uses(&[KeySpecFlags::DISCARD]).scans_value().verbatim().linear().visits(ALL_CHUNKS),
     Spec::write("LTRIM",     Exactly(4), Keys::One(1), ltrim,     "Removes what lies outside of a range of a list.").uses(&[KeySpecFlags::DISCARD]).verbatim().linear(),
     // From the documentation of Redis 8.10: redis.io/docs/latest/commands/lmovem.
-    Spec::write("LMOVEM",    AtLeast(5), TWO,          lmovem,    "Moves elements from an end of one list to an end of another.").denyoom().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).grows(TAKES_ELEMENTS).across_shards(AcrossShards::ListMove),
+    Spec::write("LMOVEM",    AtLeast(5), TWO,          lmovem,    "Moves elements from an end of one list to an end of another.").denyoom().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).grows(TAKES_ELEMENTS).across_shards(AcrossShards::ListMove).visits(ALL_CHUNKS),
     Spec::write("LMOVE",     Exactly(5), TWO,          lmove,     "Moves an element from an end of one list to an end of another.").denyoom().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).across_shards(AcrossShards::ListMove).verbatim().pops_one(),
     Spec::write("RPOPLPUSH", Exactly(3), TWO,          rpoplpush, "Moves the last element of one list to the front of another.").denyoom().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).across_shards(AcrossShards::ListMove).verbatim().pops_one(),
     // From the documentation of Redis 8.10: redis.io/docs/latest/commands/blmovem.
-    Spec::write("BLMOVEM",   AtLeast(6), TWO,          waiting::blmovem, "As LMOVEM; waits for the elements.").denyoom().waits(Waits { has_reply: Some(waiting::has_enough), ..waits(5) }).uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).grows(TAKES_ELEMENTS).across_shards(AcrossShards::ListMove),
+    Spec::write("BLMOVEM",   AtLeast(6), TWO,          waiting::blmovem, "As LMOVEM; waits for the elements.").denyoom().waits(Waits { has_reply: Some(waiting::has_enough), ..waits(5) }).uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).grows(TAKES_ELEMENTS).across_shards(AcrossShards::ListMove).visits(ALL_CHUNKS),
     Spec::write("BLMOVE",    Exactly(6), TWO,          waiting::blmove, "As LMOVE; waits for an element.").denyoom().waits(waits(5)).uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).across_shards(AcrossShards::ListMove).propagated(Propagation::Renamed("LMOVE", 5)).pops_one(),
     Spec::write("BRPOPLPUSH", Exactly(4), TWO,         waiting::brpoplpush, "As RPOPLPUSH; waits for an element.").denyoom().waits(waits(3)).uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).across_shards(AcrossShards::ListMove).propagated(Propagation::Renamed("RPOPLPUSH", 3)).pops_one(),
 ];

@@ -17,6 +17,7 @@ use resp::Reply;
 
 use crate::args::Args;
 use crate::blocking::{TimeoutPosition, Waits};
+use crate::chunks::{ALL_CHUNKS, CHUNK_PER_ARGUMENT, TRIMMED_CHUNKS};
 use crate::cost;
 use crate::error::{CommandError, CommandResult, StreamError};
 use crate::growth_rules::TAKES_ELEMENTS;
@@ -42,11 +43,11 @@ const HELP: Flags = Flags::LOADING.with(Flags::STALE);
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::write("XADD",       AtLeast(5), Keys::One(1), xadd,       "Adds a stream entry. Creates the stream.").fast().denyoom().tips(NONDETERMINISTIC).flags(Flags::PUSHES_ARGUMENTS).propagated(Propagation::Stream(StreamChange::Add)).costs(cost::of_stream_add),
-    Spec::write("XTRIM",      AtLeast(4), Keys::One(1), xtrim,      "Removes stream entries from the front of a stream.").uses(&[KeySpecFlags::DISCARD]).tips(NONDETERMINISTIC).propagated(Propagation::Stream(StreamChange::Trim)),
-    Spec::write("XDEL",       AtLeast(3), Keys::One(1), xdel,       "Removes stream entries and returns how many they were.").fast().uses(&[KeySpecFlags::DISCARD]).verbatim(),
-    Spec::write("XDELEX",     AtLeast(5), Keys::One(1), xdelex,     "Removes stream entries as far as no group needs them.").fast().uses(&[KeySpecFlags::DISCARD]),
-    Spec::write("XACKDEL",    AtLeast(6), Keys::One(1), xackdel,    "Acknowledges stream entries and removes them as far as no group needs them.").fast().uses(&[KeySpecFlags::DISCARD]),
+    Spec::write("XADD",       AtLeast(5), Keys::One(1), xadd,       "Adds a stream entry. Creates the stream.").fast().denyoom().tips(NONDETERMINISTIC).flags(Flags::PUSHES_ARGUMENTS).propagated(Propagation::Stream(StreamChange::Add)).costs(cost::of_stream_add).visits(TRIMMED_CHUNKS),
+    Spec::write("XTRIM",      AtLeast(4), Keys::One(1), xtrim,      "Removes stream entries from the front of a stream.").uses(&[KeySpecFlags::DISCARD]).tips(NONDETERMINISTIC).propagated(Propagation::Stream(StreamChange::Trim)).visits(TRIMMED_CHUNKS),
+    Spec::write("XDEL",       AtLeast(3), Keys::One(1), xdel,       "Removes stream entries and returns how many they were.").fast().uses(&[KeySpecFlags::DISCARD]).verbatim().visits(CHUNK_PER_ARGUMENT),
+    Spec::write("XDELEX",     AtLeast(5), Keys::One(1), xdelex,     "Removes stream entries as far as no group needs them.").fast().uses(&[KeySpecFlags::DISCARD]).visits(CHUNK_PER_ARGUMENT),
+    Spec::write("XACKDEL",    AtLeast(6), Keys::One(1), xackdel,    "Acknowledges stream entries and removes them as far as no group needs them.").fast().uses(&[KeySpecFlags::DISCARD]).visits(CHUNK_PER_ARGUMENT),
     Spec::write("XCFGSET",    AtLeast(2), Keys::One(1), xcfgset,    "Sets how much a stream remembers of producers with ids of their own.").fast(),
     Spec::write("XIDMPRECORD", Exactly(5), Keys::One(1), xidmprecord, "Remembers under which id of its own a producer has added a stream entry.").fast().denyoom(),
     Spec::write("XSETID",     AtLeast(3), Keys::One(1), xsetid,     "Sets the last id of a stream.").fast().denyoom().propagated(Propagation::First(3)),
@@ -56,10 +57,10 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("XREAD",      AtLeast(4), READ,         xread,      "Returns the stream entries of several streams behind an id of each.").waits(WAITS).across_shards(AcrossShards::StreamRead),
     Spec::write("XREADGROUP", AtLeast(7), READ_GROUP,   xreadgroup, "Gives new or pending stream entries to a consumer of a group.").waits(Waits { has_reply: Some(read::has_reply), ..WAITS }).uses(&[KeySpecFlags::READ]).grows(read::GROWTH).across_shards(AcrossShards::StreamRead).flags(Flags::LIMITS_WORK).flags(Flags::POPS).propagated(Propagation::Stream(StreamChange::ReadGroup)),
     Spec::write("XACK",       AtLeast(4), Keys::One(1), xack,       "Acknowledges stream entries and returns how many were pending.").fast().verbatim().cheap(),
-    Spec::write("XNACK",      AtLeast(7), Keys::One(1), xnack,      "Releases pending stream entries, for others to claim at once.").fast().grows_slightly(),
+    Spec::write("XNACK",      AtLeast(7), Keys::One(1), xnack,      "Releases pending stream entries, for others to claim at once.").fast().grows_slightly().visits(CHUNK_PER_ARGUMENT),
     Spec::read ("XPENDING",   AtLeast(3), Keys::One(1), xpending,   "Returns what a group was given and has not acknowledged.").tips(NONDETERMINISTIC),
-    Spec::write("XCLAIM",     AtLeast(6), Keys::One(1), xclaim,     "Gives pending stream entries to another consumer.").fast().tips(NONDETERMINISTIC).grows_slightly().propagated(Propagation::Stream(StreamChange::Claim)),
-    Spec::write("XAUTOCLAIM", AtLeast(6), Keys::One(1), xautoclaim, "Gives what has been pending for long to another consumer.").fast().uses(&[KeySpecFlags::DISCARD]).tips(NONDETERMINISTIC).grows(TAKES_ELEMENTS).grows_slightly().propagated(Propagation::Stream(StreamChange::AutoClaim)),
+    Spec::write("XCLAIM",     AtLeast(6), Keys::One(1), xclaim,     "Gives pending stream entries to another consumer.").fast().tips(NONDETERMINISTIC).grows_slightly().propagated(Propagation::Stream(StreamChange::Claim)).visits(CHUNK_PER_ARGUMENT),
+    Spec::write("XAUTOCLAIM", AtLeast(6), Keys::One(1), xautoclaim, "Gives what has been pending for long to another consumer.").fast().uses(&[KeySpecFlags::DISCARD]).tips(NONDETERMINISTIC).grows(TAKES_ELEMENTS).grows_slightly().propagated(Propagation::Stream(StreamChange::AutoClaim)).visits(ALL_CHUNKS),
 
     Spec::container("XGROUP", "Groups of consumers."),
     Spec::write("XGROUP|CREATE",         AtLeast(5), Keys::One(2), groups::create,          "Creates a group.").denyoom().uses(&[KeySpecFlags::ADD]).propagated(Propagation::Stream(StreamChange::CreateGroup)),

@@ -1,7 +1,7 @@
 //! The directives about how a leader chooses the keys that it evicts, and about the values that a node spills.
 
 use crate::params::{DirectiveScope, Param, ParamKind};
-use crate::table::integer;
+use crate::table::{INT_MAX, integer};
 
 pub(crate) const SAMPLES: Param = Param::new(
     "maxmemory-samples",
@@ -32,4 +32,13 @@ pub(crate) const RESIDENT: Param = Param::new(
     "0",
     "How much of its data this node keeps in memory; 0 for all. It moves the least used values to a file in dir. \
      maxmemory still counts all data.",
+);
+
+pub(crate) const COLD_LOAD_TIMEOUT: Param = Param::new(
+    "cold-load-timeout",
+    DirectiveScope::Node,
+    integer(0, INT_MAX, |s| s.cold_load_timeout_ms as i64, |s, v| s.cold_load_timeout_ms = v as u64),
+    "3000",
+    "Milliseconds after which a large write, transaction or script that still loads cold values is refused, because \
+     its shard's other writes wait for it; 0 for no limit.",
 );

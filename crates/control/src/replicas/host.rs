@@ -54,6 +54,10 @@ impl ReplicaHost for ControlPlane {
         self.config.current().replication.has_linearizable_reads
     }
 
+    fn cold_load_timeout_ms(&self) -> u64 {
+        self.config.current().cold_load_timeout_ms
+    }
+
     fn resident_bytes_max(&self) -> u64 {
         self.config.current().resident_bytes_max
     }

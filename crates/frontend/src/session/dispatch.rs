@@ -99,6 +99,7 @@ impl Session {
     #[inline]
     fn check_limits(&mut self, spec: &'static Spec, arguments: Arguments<'_>, exchange: &mut Exchange) -> Option<Next> {
         let checked = self.ask_for_memory(spec, arguments, exchange);
+        let checked = checked.and_then(|()| self.check_cold_loads(spec, arguments, exchange));
         let stop = checked.and_then(|()| self.check_min_replicas(spec, exchange)).err()?;
         Some(self.stop(stop, Some(spec), arguments, exchange))
     }

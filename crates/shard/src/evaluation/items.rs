@@ -19,8 +19,9 @@ use crate::entry::effects::{Effect, LoggedCommand};
 use crate::entry::keys::visit_item_keys;
 use crate::entry::{CommandHead, Item, PreconditionRef, Reader};
 use crate::limits::cold_loads::{FollowerLoads, load_bytes_max};
+use crate::limits::load_timeout::LoadTimedOut;
 use crate::limits::memory::Admission;
-use crate::refusals::{NODE_OOM, OOM, POP_TOO_LARGE};
+use crate::refusals::{NODE_OOM, OOM, POP_TOO_LARGE, POPS_TOO_LARGE};
 use crate::shard::reply_limit::{REPLY_BYTES_MIN, SHORT_REPLY_BYTES};
 use crate::transaction::{KeySet, Obstacle};
 
@@ -28,9 +29,6 @@ use crate::transaction::{KeySet, Obstacle};
 const REPEATED_BYTES_MAX: usize = 16 << 30;
 const TOO_MUCH_REPEATED: &str =
     "ERR The command names the same keys so often that it would read more than 16 GiB again";
-
-const POPS_TOO_LARGE: &str =
-    "OOM the reply would exceed the memory for this client, so nothing was popped: lower the count";
 
 /// How long a transaction may spend in commands whose work depends on stored values. Scripts have no time limit,
 /// because they can be killed.
@@ -78,6 +76,7 @@ impl Evaluation<'_> {
                     && !commands::may_convert(spec)
                     && !commands::stores_optionally(spec)
                     && !commands::pops(spec)
+                    && !self.may_load_chunks(spec, arguments, head.database)
                     && !self.repeats_too_much(spec, arguments, head.database)
                     && self.allocation_estimate(spec, arguments, head.database).is_ok_and(|estimate| {
                         let bytes = estimate.saturating_mul(ESTIMATE_MARGIN);
@@ -86,6 +85,14 @@ impl Evaluation<'_> {
             }
             handler => matches!(handler, Handler::Script(ScriptCommand::Load | ScriptCommand::Flush)),
         })
+    }
+
+    /// Whether a write may go through cold chunks. The batch may have given its key another value.
+    fn may_load_chunks(&self, spec: &Spec, arguments: Arguments<'_>, database: u8) -> bool {
+        let is_cold = |key| self.overlay.has_writes() || self.data.may_load(database.into(), key);
+        self.data.is_tiered()
+            && commands::chunk_count_max(spec, arguments) > 0
+            && named_keys(spec, arguments).any(is_cold)
     }
 
     pub(super) fn run_item(&mut self, item: &[u8], reply: &mut Reply) -> Result<(), Stop> {
@@ -271,11 +278,8 @@ impl Evaluation<'_> {
 
     /// Fails if the budget has no room for what a command is estimated to allocate, or if the command is too slow.
     fn check_estimate(&mut self, spec: &Spec, arguments: Arguments<'_>, database: u8) -> Result<(), &'static str> {
-        match self.allocation_estimate(spec, arguments, database) {
-            Ok(bytes) if self.budget.fits(&self.overlay, bytes) => Ok(()),
-            Ok(_) => Err(NODE_OOM),
-            Err(TooMuchWork) => Err(TooMuchWork::ERROR),
-        }
+        let bytes = self.allocation_estimate(spec, arguments, database)?;
+        if self.budget.fits(&self.overlay, bytes) { Ok(()) } else { Err(NODE_OOM) }
     }
 
     pub(super) fn allocation_estimate(
@@ -283,7 +287,7 @@ impl Evaluation<'_> {
         spec: &Spec,
         arguments: Arguments<'_>,
         database: u8,
-    ) -> Result<u64, TooMuchWork> {
+    ) -> Result<u64, &'static str> {
         if commands::growth(spec, arguments) == Growth::Length {
             return Ok(0);
         }
@@ -294,7 +298,21 @@ impl Evaluation<'_> {
         let mut context = Context::of_entry(usize::from(database), self.header.now_ms, 0);
         context.working_bytes_max = self.working_bytes_max(spec);
         context.loading = Loading::UpTo(self.loaded_bytes_max());
-        commands::allocation_estimate(spec, self.overlay.keys_of(spec, arguments, &context), arguments, &context)
+        self.time_loads(|this| {
+            commands::allocation_estimate(spec, this.overlay.keys_of(spec, arguments, &context), arguments, &context)
+        })?
+        .map_err(|TooMuchWork| TooMuchWork::ERROR)
+    }
+
+    /// Ends `work` if the item has loaded cold values for too long. The caller must then roll the overlay back.
+    fn time_loads<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> Result<T, &'static str> {
+        let (mut timer, clock) = (self.load_timer, self.clock);
+        let result = timer.run(clock, || work(self));
+        self.load_timer = timer;
+        result.map_err(|LoadTimedOut| {
+            self.overlay.discard_copies();
+            LoadTimedOut::ERROR
+        })
     }
 
     /// How much of cold values a batch may load.
@@ -335,9 +353,20 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Runs a read or a write on the overlay. Fails if a command that apply repeats has run out of memory. Apply has no
-    /// such limit, so the caller must roll the overlay back.
+    /// Runs a read or a write on the overlay. Fails if a command that apply repeats has run out of memory or time. Apply
+    /// has no such limit, so the caller must roll the overlay back.
     pub(super) fn run_on_data(
+        &mut self,
+        spec: &Spec,
+        arguments: Arguments<'_>,
+        database: u8,
+        is_in_script: bool,
+        reply: &mut Reply,
+    ) -> Result<(), &'static str> {
+        self.time_loads(|this| this.run_within_memory(spec, arguments, database, is_in_script, reply))?
+    }
+
+    fn run_within_memory(
         &mut self,
         spec: &Spec,
         arguments: Arguments<'_>,

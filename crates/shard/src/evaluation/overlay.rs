@@ -175,7 +175,7 @@ impl<'a> Overlay<'a> {
         self.grown_bytes = mark.grown_bytes;
     }
 
-    /// Drops the copies after a panic, which may have left them half changed.
+    /// Drops the copies after a panic or a timeout, which may have left them half changed.
     pub(super) fn discard_copies(&mut self) {
         self.copies = None;
     }
@@ -183,6 +183,10 @@ impl<'a> Overlay<'a> {
     /// How many writes must run again before the next command, because of a rollback.
     pub(super) const fn writes_to_repeat(&self) -> u64 {
         if self.copies.is_none() { self.writes } else { 0 }
+    }
+
+    pub(super) const fn has_writes(&self) -> bool {
+        self.writes > 0
     }
 
     pub(super) const fn grown_bytes(&self) -> u64 {

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use commands::{Flags, Handler, NodeCommand, Renames, ScriptCall, ScriptName, ScriptRun, Spec, TooMuchWork};
+use commands::{Flags, Handler, NodeCommand, Renames, ScriptCall, ScriptName, ScriptRun, Spec};
 use keyspace::Semantics;
 use resp::{Arguments, ErrorLine, Reply};
 use scripting::{Dialect, Engine, Halt, Host, LogLevel, Run};
@@ -293,7 +293,7 @@ impl ScriptHost<'_, '_> {
         let estimate = self.evaluation.allocation_estimate(spec, command, database);
         match estimate {
             Ok(bytes) => self.check_budget(bytes)?,
-            Err(TooMuchWork) => self.halt_for(Some(TooMuchWork::ERROR))?,
+            Err(why) => self.halt_for(Some(why))?,
         }
         if spec.is_write() {
             (self.is_writer, self.has_written) = (true, true);

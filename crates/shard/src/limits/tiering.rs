@@ -15,6 +15,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use keyspace::{Spill, SpillStats, SpillStore};
 use parking_lot::Mutex;
@@ -22,6 +23,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::flow_control::WriteQuota;
+use super::load_timeout::LoadTimer;
 use super::node_memory::NodeMemory;
 use super::thrashing::{CatchUp, ThrashDetector};
 
@@ -42,6 +44,8 @@ pub struct Tiering {
     configured_bytes: AtomicU64,
     /// The limit that applies; see [`Tiering::fit_to`].
     limit_bytes: AtomicU64,
+    /// `cold-load-timeout`.
+    load_timeout_ms: AtomicU64,
     resident_bytes: AtomicU64,
     /// By how much the lack of memory lowers the limit.
     shortage_bytes: AtomicU64,
@@ -90,6 +94,22 @@ impl Tiering {
             }
             self.shares.lock().iter().filter_map(Weak::upgrade).for_each(|share| share.wake.notify_one());
         }
+    }
+
+    /// Sets `cold-load-timeout`.
+    pub fn set_load_timeout(&self, timeout_ms: u64) {
+        self.load_timeout_ms.store(timeout_ms, Relaxed);
+    }
+
+    /// The timer for the next write, transaction or script.
+    pub fn load_timer(&self) -> LoadTimer {
+        let timeout_ms = if self.limit_bytes() > 0 { self.load_timeout_ms.load(Relaxed) } else { 0 };
+        LoadTimer::new(Duration::from_millis(timeout_ms))
+    }
+
+    /// The size of the largest cold value, rounded down to whole megabytes.
+    pub fn largest_cold_bytes(&self) -> usize {
+        self.spill.get().map_or(0, |spill| spill.large.largest_bytes())
     }
 
     /// Lets a node without a limit spill from now on.

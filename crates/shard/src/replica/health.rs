@@ -64,7 +64,7 @@ impl Replica {
             let status = self.status();
             status.voters.len() + status.learners.len() > 2
         };
-        checks.is_fenced() || checks.is_unconfirmed() && !self.leads() && is_alone() && has_witness()
+        self.has_doubtful_data() && (checks.is_fenced() || is_alone() && has_witness())
     }
 
     /// Whether the replica would keep its data on a disk that it cannot write. It then falls behind and waits for that

@@ -36,6 +36,8 @@ pub trait ReplicaHost: Send + Sync + 'static {
     fn backlog_bytes(&self) -> u64;
     /// `maxmemory-resident`.
     fn resident_bytes_max(&self) -> u64;
+    /// `cold-load-timeout`.
+    fn cold_load_timeout_ms(&self) -> u64;
     /// `raft-max-inflight-entries`.
     fn in_flight_max(&self) -> u32;
     /// `replica-reads linearizable`.

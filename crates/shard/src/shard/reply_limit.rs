@@ -64,12 +64,11 @@ impl LongestElement {
 }
 
 impl Shard {
-    /// Whether a call pops elements for whose reply the node may lack the memory, if `earlier_count` commands of its
+    /// Whether the node may lack the memory for the reply to a pop, if `earlier_count` commands of its
     /// client share that memory.
     #[inline]
     pub fn may_lose_popped(&self, spec: &Spec, arguments: Arguments<'_>, earlier_count: usize) -> bool {
-        commands::pops(spec)
-            && self.may_exceed_replies(usize::MAX)
+        self.may_exceed_replies(usize::MAX)
             && self.may_exceed_replies(
                 commands::popped_count_max(spec, arguments).saturating_mul(earlier_count + CONCURRENT_POPS),
             )

@@ -12,7 +12,7 @@ use proxy::transaction::{
 };
 use raft::Clock as _;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply};
-use shard::{NODE_OOM, Operation, REPLY_BYTES_MIN, Shard, Transit, TransitClaim, Workspace};
+use shard::{LoadTimedOut, LoadTimer, NODE_OOM, Operation, REPLY_BYTES_MIN, Shard, Transit, TransitClaim, Workspace};
 
 use super::{Failure, GROWTH_BYTES_MIN, Outcome};
 use crate::queries::THREADS_MAX;
@@ -22,6 +22,8 @@ use crate::service::Service;
 const INLINE_NS_MAX: u64 = 5_000_000;
 /// The most bytes of values for a command on an I/O thread, if its work depends on them.
 const INLINE_VALUE_BYTES_MAX: usize = 1 << 20;
+/// A command that may visit more chunks of a list or stream counts as such a command.
+const INLINE_CHUNKS_MAX: usize = 1024;
 
 const NO_THREAD: &str = "ERR no thread could be started for a transaction across shards: nothing was changed";
 
@@ -34,6 +36,7 @@ pub(super) struct Runner {
     shard: Arc<Shard>,
     clock: DynClock,
     began_ns: u64,
+    load_timer: LoadTimer,
 }
 
 impl Runner {
@@ -53,6 +56,7 @@ impl Runner {
             shard: Arc::clone(shard),
             clock: node.clock.clone(),
             began_ns: node.clock.monotonic_ns(),
+            load_timer: node.stats.tiering.load_timer(),
         }
     }
 
@@ -89,7 +93,7 @@ impl Runner {
     }
 
     fn may_be_slow(&self, database: u8, (spec, arguments): (&Spec, Arguments<'_>)) -> bool {
-        commands::may_be_slow(spec, arguments)
+        (commands::may_be_slow(spec, arguments) || commands::chunk_count_max(spec, arguments) > INLINE_CHUNKS_MAX)
             && (self.workspace.slot_count() > 0 || self.value_bytes(database, spec, arguments) > INLINE_VALUE_BYTES_MAX)
     }
 
@@ -115,7 +119,7 @@ impl Runner {
     }
 
     fn run_one(&mut self, operation: &Operation, command: (&Spec, Arguments<'_>)) -> Outcome {
-        let Self { workspace, replies, claim, shard, .. } = self;
+        let Self { workspace, replies, claim, shard, clock, load_timer, .. } = self;
         let (spec, arguments) = command;
         let is_too_large = |key| workspace.key_bytes(operation.database, key) > BYTES_MAX;
         if spec.flags.contains(Flags::DUMPS_VALUE) && arguments.get(1).is_some_and(is_too_large) {
@@ -130,8 +134,9 @@ impl Runner {
             return Err(Failure::Error(NODE_OOM));
         }
         let before = replies.len();
-        commands::catch_panic(|| workspace.run(operation, command, replies))
+        commands::catch_panic(|| load_timer.run(clock, || workspace.run(operation, command, replies)))
             .ok_or(Failure::Error(commands::PANICKED))?
+            .map_err(|LoadTimedOut| Failure::Error(LoadTimedOut::ERROR))?
             .map_err(|_| Failure::Error(NODE_OOM))?;
         if replies.len() > shard::COMMAND_BYTES_MAX {
             return Err(Failure::Error(TOO_MANY_REPLY_BYTES));

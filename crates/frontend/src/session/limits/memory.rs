@@ -285,9 +285,9 @@ impl Session {
         let limits_for_feed = shard.limits_replies_for_feed();
         let is_tight =
             |bytes: usize| (staged.item_bytes() + bytes) as u64 > shard.limits.headroom.free_bytes() / SLIGHT_SHARE;
-        let earlier_count = staged.len() + self.multi.queued().map_or(0, |queued| queued.commands.len());
+        let earlier_count = || staged.len() + self.multi.queued().map_or(0, |queued| queued.commands.len());
         let is_at_risk = |spec: &Spec, arguments: Arguments<'_>, bytes: usize| {
-            shard.may_lose_popped(spec, arguments, earlier_count)
+            commands::pops(spec) && shard.may_lose_popped(spec, arguments, earlier_count())
                 || shard.limits.may_pin_cold_hash(spec)
                 || limits_for_feed && FeedEncoder::needs_long_reply(spec, arguments)
                 || commands::grows_slightly(spec) && is_tight(bytes)

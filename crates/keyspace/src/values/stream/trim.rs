@@ -167,7 +167,11 @@ impl StreamValue {
             removed.chunks.iter().for_each(|(_, link)| link.forget_if_cold(&mut self.cold));
         }
         if plan.references == References::Remove {
-            let chunks = removed.chunks.iter().flat_map(|(first, link)| link.chunk.entries(*first));
+            // The chunks behind the last pending entry are a backlog, which may be cold.
+            let last_pending =
+                self.groups().filter_map(|(_, group)| group.pending_bounds()).map(|(_, last)| last).max();
+            let chunks = removed.chunks.iter().take_while(|(first, _)| Some(**first) <= last_pending);
+            let chunks = chunks.flat_map(|(first, link)| link.chunk.entries(*first));
             chunks.filter(|raw_entry| !raw_entry.is_deleted).for_each(|raw_entry| self.dereference(raw_entry.entry.id));
             plan.entries.iter().for_each(|id| self.dereference(*id));
         }
