@@ -13,6 +13,11 @@ fn start() -> Server {
     Server::start(&[LIMIT[0], LIMIT[1], "--cold-load-timeout", "1"])
 }
 
+/// The handles of so many chunks exceed the limit.
+fn await_cold_queue(server: &Server) {
+    wait_for("cold chunks", || (number(server, "cairn_cold_bytes") > 33 << 20).then_some(()));
+}
+
 fn is_timed_out(reply: &Value) -> bool {
     reply.is_error("") && reply.text().contains("cold-load-timeout")
 }
@@ -36,7 +41,7 @@ fn a_search_through_a_cold_list_is_refused_as_a_whole() {
     let mut client = server.client();
     let push = format!("RPUSH jobs{}", format!(" {} done", "x".repeat(BODY_BYTES)).repeat(100));
     (0..COUNT / 100).for_each(|_| write(&mut client, &push));
-    await_limit(&server);
+    await_cold_queue(&server);
 
     assert!(is_timed_out(&client.run("LREM jobs 0 done")));
     let script = b"redis.call('SET', 'mark', 1) return redis.pcall('LREM', 'jobs', 0, 'done')";
@@ -61,7 +66,7 @@ fn a_write_all_over_a_cold_stream_is_refused_as_a_whole() {
         lines.push("XREADGROUP GROUP g first COUNT 100 STREAMS jobs >".to_owned());
         assert!(!pipeline(&mut client, &lines).iter().any(|reply| reply.is_error("")));
     }
-    await_limit(&server);
+    await_cold_queue(&server);
 
     let before = client.run("DEBUG DIGEST");
     let ids: String = (1..=COUNT).map(|n| format!(" {n}")).collect();
