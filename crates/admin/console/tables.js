@@ -65,6 +65,7 @@ export function drawNodes(cluster, nodes) {
     Memory: ({ process }) => process && size(process.memory_bytes - process.cold_bytes),
     ...(nodes.some(({ process }) => process?.cold_bytes) && {
       Cold: ({ process }) => process && size(process.cold_bytes),
+      "Cold hits": ({ process }) => process && number(process.cold_hits),
       "Cold loads": ({ process }) =>
         process?.cold_loads > 0 &&
         `${number(process.cold_loads)} of ${number(Math.round(process.cold_load_microseconds / process.cold_loads))} µs`,

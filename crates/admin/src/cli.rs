@@ -242,15 +242,23 @@ impl Operator {
         Ok(if reasons.is_empty() { 0 } else { AT_RISK })
     }
 
+    /// Goes on to the next host while the node that is about to leave answers.
+    async fn connect_to_other_than(&mut self, node: &str) -> CliResult {
+        for _ in 0..self.options.host.len() {
+            let cluster = self.cluster().await?;
+            if !cluster.node(node).is_ok_and(|leaving| leaving.answers && leaving.address == cluster.answered_by) {
+                return Ok(());
+            }
+            self.options.host.rotate_left(1);
+            self.client = connection::client(&self.options)?;
+        }
+        Err(Status::failed_precondition("A node that is leaving cannot report the result: ask another one with --host"))
+    }
+
     /// Makes a change. Returns the exit code.
     async fn change(&mut self, change: Change) -> CliResult<u8> {
         if let Change::Remove { node } | Change::Replace { node, .. } = &change {
-            let cluster = self.cluster().await?;
-            if cluster.node(node).is_ok_and(|leaving| leaving.answers && leaving.address == cluster.answered_by) {
-                return Err(Status::failed_precondition(
-                    "A node that is leaving cannot report the result: ask another one with --host",
-                ));
-            }
+            self.connect_to_other_than(node).await?;
         }
         let (client, Options { dry_run, force, .. }) = (&mut self.client, self.options.clone());
         let about = |node| NodeRequest { dry_run, node, force, ..NodeRequest::default() };

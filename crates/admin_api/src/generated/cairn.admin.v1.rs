@@ -166,6 +166,9 @@ pub struct Process {
     /// The total time of those reads.
     #[prost(uint64, tag = "24")]
     pub cold_load_microseconds: u64,
+    /// The number of reads of clients that have found a cold value.
+    #[prost(uint64, tag = "25")]
+    pub cold_hits: u64,
 }
 /// Counts of durations.
 #[derive(serde::Serialize, serde::Deserialize)]

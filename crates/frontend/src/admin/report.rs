@@ -39,6 +39,7 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
         is_loading: !node.is_serving(),
         memory_bytes: node.memory_usage().used_bytes(),
         cold_bytes: node.resident_and_cold_bytes().1,
+        cold_hits: node.stats.tiering.cold_hit_count.load(std::sync::atomic::Ordering::Relaxed),
         cold_loads: node.stats.tiering.stats().read_count,
         cold_load_microseconds: node.stats.tiering.stats().read_ns / 1000,
         clients: node.clients.len() as u64,
