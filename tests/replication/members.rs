@@ -99,6 +99,19 @@ fn three_servers_grow_to_five_and_shrink_again() {
 }
 
 #[test]
+fn the_next_host_answers_for_the_removal_of_the_first() {
+    let (trio, admin) = trio();
+    let leaving = Server::start(&["--admin-port", &free_port().to_string()]);
+    admin.does(&format!("join {}", address(leaving.port)));
+    admin.await_status(0, "4 of 4 nodes answer");
+    let remove = format!("remove {}", address(leaving.port));
+    let alone = Admin::of([&leaving]);
+    alone.await_status(0, "4 of 4 nodes answer");
+    alone.says(&remove, 1, "ask another one with --host");
+    Admin::of([&leaving, &trio.nodes[0]]).says(&remove, 1, "stop it first");
+}
+
+#[test]
 fn a_removal_that_waits_for_a_stopped_learner_names_it() {
     let (mut trio, admin) = trio();
     let mut learner = Server::start(&[]);
