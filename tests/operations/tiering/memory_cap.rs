@@ -14,7 +14,8 @@ use crate::harness::{Client, Directory, Server, TIMEOUT, Value, wait_for, wait_w
 use crate::operations::admin_cli::Admin;
 use crate::replication::replicaof::SOURCE;
 
-pub(super) const LIMIT: [&str; 2] = ["--maxmemory-resident", "16mb"];
+/// Without the timeout, no reply depends on the speed of the machine.
+pub(super) const LIMIT: [&str; 4] = ["--maxmemory-resident", "16mb", "--cold-load-timeout", "0"];
 /// So many values of this length exceed the memory of the process.
 pub(super) const KEY_COUNT: usize = 3000;
 pub(super) const LENGTH: i64 = 100_000;
@@ -149,7 +150,7 @@ fn many_readers_of_cold_values_stay_within_the_memory() {
 #[test]
 #[ignore = "slow"]
 fn a_transaction_across_shards_and_a_migration_refuse_what_does_not_fit() {
-    let directives = ["admin-port FREE-PORT", "proxy-port FREE-PORT", "maxmemory-resident 16mb"];
+    let directives = ["admin-port FREE-PORT", "proxy-port FREE-PORT", "maxmemory-resident 16mb", "cold-load-timeout 0"];
     let nodes = Nodes::create_masters_of(UNDER_SMALL_RLIMIT, 3, &directives);
     let admin = Admin::of(&nodes.list);
     admin.await_well();
@@ -307,7 +308,7 @@ fn debug_commands_refuse_to_copy_a_list_that_exceeds_the_memory() {
 #[test]
 #[ignore = "slow"]
 fn transactions_across_shards_rename_hashes_into_an_index_only_while_they_fit() {
-    let directives = ["admin-port FREE-PORT", "proxy-port FREE-PORT", "maxmemory-resident 16mb"];
+    let directives = ["admin-port FREE-PORT", "proxy-port FREE-PORT", "maxmemory-resident 16mb", "cold-load-timeout 0"];
     let nodes = Nodes::create_masters_of(UNDER_SMALL_RLIMIT, 3, &directives);
     Admin::of(&nodes.list).await_well();
     let (owner, body) = (nodes.master_of(0, "t"), "x".repeat(LENGTH as usize));
