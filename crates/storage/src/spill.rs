@@ -227,7 +227,6 @@ impl SpillFile {
 
     /// Appends one extent to `out`, and returns the next.
     fn read_extent(&self, id: ExtentId, out: &mut Vec<u8>) -> io::Result<Option<ExtentId>> {
-        let start = out.len();
         loop {
             let table = self.table.lock();
             let (extent, moves) = (table.extent(id), table.move_count_of(id));
@@ -236,16 +235,20 @@ impl SpillFile {
                 return Ok(extent.next());
             }
             drop(table);
-            out.resize(start + extent.length as usize, 0);
-            let read = self.opened().read_exact_at(&mut out[start..], position(extent.block, extent.offset));
-            if read.is_ok() && crc32fast::hash(&out[start..]) == extent.checksum {
+            let mut bytes = vec![0; extent.length as usize];
+            let read = self.opened().read_exact_at(&mut bytes, position(extent.block, extent.offset));
+            if read.is_ok() && crc32fast::hash(&bytes) == extent.checksum {
+                if out.is_empty() {
+                    *out = bytes
+                } else {
+                    out.append(&mut bytes)
+                }
                 return Ok(extent.next());
             }
             // Compaction may have moved the extent meanwhile, and its room may be in use again.
             if self.table.lock().move_count_of(id) == moves {
                 return Err(read.err().unwrap_or_else(damaged));
             }
-            out.truncate(start);
         }
     }
 

@@ -99,6 +99,8 @@ fn a_pipeline_over_large_cold_values_is_logged_in_slices() {
 
     let transaction = [&["MULTI".to_owned()], &writes[..], &["EXEC".to_owned()]].concat();
     assert!(pipeline(&mut client, &transaction).last().is_some_and(is_timed_out));
+    let repeated = [&transaction[..1], &vec!["SETBIT k0 1 1".to_owned(); 100], &["EXEC".to_owned()]].concat();
+    assert_eq!(pipeline(&mut client, &repeated)[101].elements().len(), 100, "a value counts once");
     await_limit(&server);
 
     let first_index = number(&server, "raft_applied_index");

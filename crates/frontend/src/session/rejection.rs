@@ -71,6 +71,8 @@ pub(crate) enum Rejection {
     Moved(String),
     /// Holds the error, which names the limit.
     OutOfMemory(&'static str),
+    /// A transaction names more cold values than `cold-load-timeout` allows.
+    LoadsTooLong,
     /// The wait for memory has failed. Holds the shard's error.
     NotApplied(String),
     TooFewReplicas {
@@ -103,6 +105,7 @@ impl fmt::Display for Rejection {
             Self::Superseded(master) => return write!(out, "MASTERDOWN {}", superseded(master)),
             Self::NoPermission(line) | Self::Moved(line) | Self::NotApplied(line) | Self::ProxyOnly(line) => line,
             Self::OutOfMemory(line) => line,
+            Self::LoadsTooLong => shard::LoadTimedOut::ERROR,
             Self::SubscriberMode(spec) => {
                 let name = spec.name.to_ascii_lowercase();
                 return write!(

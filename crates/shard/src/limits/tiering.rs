@@ -101,9 +101,14 @@ impl Tiering {
         self.load_timeout_ms.store(timeout_ms, Relaxed);
     }
 
+    /// `cold-load-timeout`; 0 means no limit.
+    pub fn load_timeout_ms(&self) -> u64 {
+        self.load_timeout_ms.load(Relaxed)
+    }
+
     /// The timer for the next write, transaction or script.
     pub fn load_timer(&self) -> LoadTimer {
-        let timeout_ms = if self.limit_bytes() > 0 { self.load_timeout_ms.load(Relaxed) } else { 0 };
+        let timeout_ms = if self.limit_bytes() > 0 { self.load_timeout_ms() } else { 0 };
         LoadTimer::new(Duration::from_millis(timeout_ms))
     }
 

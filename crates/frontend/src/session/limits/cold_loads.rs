@@ -1,21 +1,27 @@
 //! Limits how much cold data the staged commands of one connection load, because the shard's other writes wait for that.
 //!
-//! A pipeline is cut into slices, and other clients get their turn between them. A single write or transaction that may
-//! load much more is evaluated, so that `cold-load-timeout` can refuse it.
+//! A pipeline is cut into slices, and other clients get their turn between them. A write that may go through many chunks
+//! of a queue is evaluated, so that `cold-load-timeout` can end it. A transaction over whole values is refused by their
+//! size instead, because an evaluation would have to hold them all at once.
 
-use commands::Spec;
+use std::collections::BTreeSet;
+
+use commands::{Flags, Spec};
 use keyspace::{Context, Keyspace};
 use resp::{ArgumentRanges, Arguments};
 
-use crate::session::rejection::Stop;
+use crate::session::rejection::{Rejection, Stop};
+use crate::session::transaction::Transaction;
 use crate::session::transaction::queue::stored;
 use crate::session::{Exchange, Next, Session, command_kind};
 
 const SLICE_BYTES: u64 = 32 << 20;
-/// A write or transaction that may load more is evaluated.
-const UNEVALUATED_BYTES_MAX: u64 = 128 << 20;
 /// Loading a chunk takes about as long as loading this much of a whole value.
 const CHUNK_BYTES: u64 = 16 << 10;
+/// A write or transaction that may load more chunks is evaluated.
+const UNEVALUATED_CHUNKS_MAX: u64 = 8192;
+/// How much of whole values a transaction may load for each ms of `cold-load-timeout`.
+const BYTES_PER_MS: u64 = 100_000;
 /// While apply holds the data lock, a value counts as the largest cold one, and at least as this much.
 const UNKNOWN_VALUE_BYTES_MIN: usize = 128 << 10;
 
@@ -23,6 +29,39 @@ const UNKNOWN_VALUE_BYTES_MIN: usize = 128 << 10;
 #[derive(Default)]
 pub(crate) struct ColdLoads {
     staged_bytes: u64,
+}
+
+/// About the most that a command or a transaction loads.
+#[derive(Default)]
+struct Estimate {
+    chunk_count: u64,
+    /// The size of the cold values in `keys`.
+    value_bytes: u64,
+    keys: BTreeSet<(usize, Box<[u8]>)>,
+    /// How many values could not be looked up.
+    unknown_count: u64,
+}
+
+impl Estimate {
+    /// `keyspace` is `None` while apply holds the data lock.
+    fn add(&mut self, keyspace: Option<&Keyspace>, database: usize, spec: &Spec, arguments: Arguments<'_>) {
+        let chunk_count = commands::chunk_count_max(spec, arguments) as u64;
+        let keys = spec.keys(arguments).into_iter().flatten().filter_map(|position| arguments.get(position));
+        for (number, key) in keys.enumerate() {
+            if chunk_count > 0 && keyspace.is_none_or(|keyspace| may_be_cold_queue(keyspace, database, key)) {
+                self.chunk_count = self.chunk_count.saturating_add(chunk_count);
+            }
+            if !spec.needs_value(number, arguments) {
+                continue;
+            }
+            match keyspace.map(|keyspace| keyspace.cold_key(database, key)) {
+                // A long queue is never cold as a whole.
+                None if !spec.flags.contains(Flags::PUSHES_ARGUMENTS) => self.unknown_count += 1,
+                Some(Some(cold)) if self.keys.insert((database, key.into())) => self.value_bytes += cold.bytes() as u64,
+                _ => (),
+            }
+        }
+    }
 }
 
 impl Session {
@@ -45,12 +84,30 @@ impl Session {
                 return Ok(());
             }
         }
-        let bytes = self.cold_bytes_of(spec, arguments);
-        if is_write && bytes > UNEVALUATED_BYTES_MAX {
-            // Evaluation takes a pipeline in slices of its own.
-            self.limits.memory.require_evaluation();
-            return Ok(());
+        let transaction = self.multi.queued().filter(|_| command_kind::is_exec(spec));
+        let estimate = transaction
+            .map_or_else(|| self.estimate_command(spec, arguments), |queued| self.estimate_transaction(queued));
+        let unknown_bytes = match estimate.unknown_count {
+            0 => 0,
+            count => count * self.node.stats.tiering.largest_cold_bytes().max(UNKNOWN_VALUE_BYTES_MIN) as u64,
+        };
+        let timeout_ms = self.node.stats.tiering.load_timeout_ms();
+        let is_too_much = |bytes| transaction.is_some() && bytes > SLICE_BYTES.max(timeout_ms * BYTES_PER_MS);
+        if is_write && timeout_ms > 0 {
+            if is_too_much(estimate.value_bytes) {
+                return Err(if exchange.must_wait() {
+                    Stop::Wait(Next::Replies)
+                } else {
+                    Rejection::LoadsTooLong.into()
+                });
+            } else if estimate.chunk_count > UNEVALUATED_CHUNKS_MAX || is_too_much(unknown_bytes) {
+                // Evaluation takes a pipeline in slices of its own.
+                self.limits.memory.require_evaluation();
+                return Ok(());
+            }
         }
+        let bytes =
+            estimate.chunk_count.saturating_mul(CHUNK_BYTES).saturating_add(estimate.value_bytes + unknown_bytes);
         let staged_bytes = self.limits.cold_loads.staged_bytes.saturating_add(bytes);
         if bytes > 0 && staged_bytes > SLICE_BYTES && exchange.must_wait() {
             return Err(Stop::Wait(Next::Replies));
@@ -59,44 +116,26 @@ impl Session {
         Ok(())
     }
 
-    /// About the most that a command loads; for EXEC, its transaction.
-    fn cold_bytes_of(&self, spec: &Spec, arguments: Arguments<'_>) -> u64 {
+    fn estimate_command(&self, spec: &Spec, arguments: Arguments<'_>) -> Estimate {
         // The connection may hold the lock already, so it must not wait behind apply.
         let data = self.replica.shard.data.blocking().try_read();
-        let keyspace = data.as_deref().map(|data| &**data);
-        let Some(transaction) = self.multi.queued().filter(|_| command_kind::is_exec(spec)) else {
-            return self.cold_bytes_of_call(keyspace, self.context.database(), spec, arguments);
-        };
-        let (mut ranges, mut bytes) = (ArgumentRanges::default(), 0_u64);
-        transaction.each_about_data(self.context.database(), self.context.open_databases(), |queued, database| {
-            let arguments = stored(transaction.raw(queued), &mut ranges);
-            bytes = bytes.saturating_add(self.cold_bytes_of_call(keyspace, database, queued.spec, arguments));
-        });
-        bytes
+        let mut estimate = Estimate::default();
+        estimate.add(data.as_ref().map(|data| &***data), self.context.database(), spec, arguments);
+        estimate
     }
 
-    fn cold_bytes_of_call(
-        &self,
-        keyspace: Option<&Keyspace>,
-        database: usize,
-        spec: &Spec,
-        arguments: Arguments<'_>,
-    ) -> u64 {
-        let chunk_bytes = (commands::chunk_count_max(spec, arguments) as u64).saturating_mul(CHUNK_BYTES);
-        let of_key = |(number, key): (usize, &[u8])| {
-            let needs_value = spec.needs_value(number, arguments);
-            let Some(keyspace) = keyspace else {
-                let value_bytes = self.node.stats.tiering.largest_cold_bytes().max(UNKNOWN_VALUE_BYTES_MIN);
-                return chunk_bytes.max(if needs_value && !is_push(spec) { value_bytes as u64 } else { 0 });
-            };
-            match keyspace.cold_key(database, key) {
-                Some(cold) if needs_value => cold.bytes() as u64,
-                None if chunk_bytes > 0 && may_be_cold_queue(keyspace, database, key) => chunk_bytes,
-                _ => 0,
-            }
-        };
-        let keys = spec.keys(arguments).into_iter().flatten().filter_map(|position| arguments.get(position));
-        keys.enumerate().map(of_key).fold(0, u64::saturating_add)
+    fn estimate_transaction(&self, transaction: &Transaction) -> Estimate {
+        /// A longer transaction is worth a short wait for the lock.
+        const SHORT_COUNT: usize = 8;
+        let access = &self.replica.shard.data;
+        let data =
+            if transaction.data_count() > SHORT_COUNT { access.try_read() } else { access.blocking().try_read() };
+        let (mut ranges, mut estimate) = (ArgumentRanges::default(), Estimate::default());
+        transaction.each_about_data(self.context.database(), self.context.open_databases(), |queued, database| {
+            let arguments = stored(transaction.raw(queued), &mut ranges);
+            estimate.add(data.as_ref().map(|data| &***data), database, queued.spec, arguments);
+        });
+        estimate
     }
 }
 
@@ -105,10 +144,5 @@ fn may_be_cold_queue(keyspace: &Keyspace, database: usize, key: &[u8]) -> bool {
     let mut context = Context::of_entry(database, 0, 0);
     context.no_touch = true;
     context.ignore_missed();
-    keyspace.may_load(database, key) || !keyspace.exists(&context, key)
-}
-
-/// A long queue is never cold as a whole, so a push loads little.
-const fn is_push(spec: &Spec) -> bool {
-    spec.flags.contains(commands::Flags::PUSHES_ARGUMENTS)
+    keyspace.may_load(database, key) && keyspace.cold_key(database, key).is_none() || !keyspace.exists(&context, key)
 }
