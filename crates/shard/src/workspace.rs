@@ -24,6 +24,8 @@ pub enum KeyRefusal {
     Conflict,
     /// The key is cold, and the memory has no room for it beside the others.
     NoMemory,
+    /// The key is cold, and loading it with the others would take too long.
+    LoadsTooLong,
 }
 
 /// The state of one transaction on one shard, before the transaction is prepared.
@@ -46,6 +48,8 @@ pub struct Workspace {
     pub working_bytes_max: usize,
     /// See [`crate::Headroom::follower_load_bytes_max`].
     pub follower_load_bytes_max: u64,
+    /// See [`crate::Tiering::transaction_load_bytes_max`].
+    pub timely_load_bytes_max: Option<u64>,
 }
 
 impl Workspace {
@@ -67,6 +71,7 @@ impl Workspace {
             has_seen_expiry: false,
             working_bytes_max: usize::MAX,
             follower_load_bytes_max: u64::MAX,
+            timely_load_bytes_max: None,
         }
     }
 
@@ -112,6 +117,8 @@ impl Workspace {
             self.loaded_bytes += cold.bytes();
             if self.loaded_bytes > load_bytes_max(self.working_bytes_max) {
                 return Err(KeyRefusal::NoMemory);
+            } else if self.timely_load_bytes_max.is_some_and(|bytes_max| self.loaded_bytes as u64 > bytes_max) {
+                return Err(KeyRefusal::LoadsTooLong);
             }
         }
         self.keyspace.copy_key_from(data, context.database, key);

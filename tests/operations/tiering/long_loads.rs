@@ -2,6 +2,7 @@
 
 use super::memory_cap::write;
 use super::{LIMIT, await_limit, number};
+use crate::harness::nodes::Nodes;
 use crate::harness::wire::encode;
 use crate::harness::{Client, Server, Value, wait_for};
 
@@ -13,9 +14,9 @@ fn start() -> Server {
     Server::start(&[LIMIT[0], LIMIT[1], "--cold-load-timeout", "1"])
 }
 
-/// The handles of so many chunks exceed the limit.
-fn await_cold_queue(server: &Server) {
-    wait_for("cold chunks", || (number(server, "cairn_cold_bytes") > 33 << 20).then_some(()));
+/// Waits until the shard has enough cold data to count its loads.
+fn await_cold_data(server: &Server) {
+    wait_for("cold data", || (number(server, "cairn_cold_bytes") > 33 << 20).then_some(()));
 }
 
 fn is_timed_out(reply: &Value) -> bool {
@@ -41,7 +42,7 @@ fn a_search_through_a_cold_list_is_refused_as_a_whole() {
     let mut client = server.client();
     let push = format!("RPUSH jobs{}", format!(" {} done", "x".repeat(BODY_BYTES)).repeat(100));
     (0..COUNT / 100).for_each(|_| write(&mut client, &push));
-    await_cold_queue(&server);
+    await_cold_data(&server);
 
     assert!(is_timed_out(&client.run("LREM jobs 0 done")));
     let script = b"redis.call('SET', 'mark', 1) return redis.pcall('LREM', 'jobs', 0, 'done')";
@@ -66,7 +67,7 @@ fn a_write_all_over_a_cold_stream_is_refused_as_a_whole() {
         lines.push("XREADGROUP GROUP g first COUNT 100 STREAMS jobs >".to_owned());
         assert!(!pipeline(&mut client, &lines).iter().any(|reply| reply.is_error("")));
     }
-    await_cold_queue(&server);
+    await_cold_data(&server);
 
     let before = client.run("DEBUG DIGEST");
     let ids: String = (1..=COUNT).map(|n| format!(" {n}")).collect();
@@ -106,4 +107,18 @@ fn a_pipeline_over_large_cold_values_is_logged_in_slices() {
     let first_index = number(&server, "raft_applied_index");
     assert!(pipeline(&mut client, &writes).iter().all(|old_bit| *old_bit == Value::Integer(0)));
     assert!(number(&server, "raft_applied_index") >= first_index + KEY_COUNT / 20);
+}
+
+#[test]
+fn a_transaction_across_shards_is_refused_by_the_size_of_its_cold_values() {
+    let nodes = Nodes::create_with(3, 0, &["proxy-port FREE-PORT", "maxmemory-resident 2mb", "cold-load-timeout 1"]);
+    let owner = nodes.master_of(0, "t");
+    let elsewhere = ["a", "b", "c"].into_iter().find(|key| nodes.master_of(0, key) != owner).expect("three shards");
+    let mut proxy = Client::connect(nodes.proxy_port(owner));
+    (0..20).for_each(|n| write(&mut proxy, &format!("SETRANGE {{t}}{n} {} x", 2 << 20)));
+    await_cold_data(&nodes.list[owner]);
+    let mut lines = vec!["MULTI".to_owned(), format!("SET {elsewhere} 1")];
+    lines.extend((0..20).map(|n| format!("SETBIT {{t}}{n} 0 1")).chain(["EXEC".to_owned()]));
+    assert!(pipeline(&mut proxy, &lines).last().is_some_and(is_timed_out));
+    assert_eq!(proxy.run(&format!("EXISTS {elsewhere}")), Value::Integer(0));
 }

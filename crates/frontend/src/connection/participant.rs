@@ -66,6 +66,7 @@ impl From<KeyRefusal> for Failure {
             KeyRefusal::Conflict => Self::Conflict,
             KeyRefusal::NotServed => Self::NotHere,
             KeyRefusal::NoMemory => Self::Error(NODE_OOM),
+            KeyRefusal::LoadsTooLong => Self::Error(shard::LoadTimedOut::ERROR),
         }
     }
 }
@@ -186,6 +187,7 @@ impl Connection {
             };
             workspace.working_bytes_max = shard.limits.working_bytes_max();
             workspace.follower_load_bytes_max = shard.limits.headroom.follower_load_bytes_max();
+            workspace.timely_load_bytes_max = node.stats.tiering.transaction_load_bytes_max();
             open_keys(&mut workspace, shard, &data, &run, touches)?;
             workspace
         };

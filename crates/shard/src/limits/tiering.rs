@@ -35,6 +35,9 @@ const FOLLOWER_SHARE: u64 = 16;
 const KEPT_SHARE: u64 = 8;
 /// A node without a limit starts with `memory / STARTING_SHARE`. With less, a replay would load hot values again and again.
 const STARTING_SHARE: u64 = 4;
+/// A transaction may load this much for each ms of `cold-load-timeout`, and at least the largest cold value.
+const LOADED_BYTES_PER_MS: u64 = 100_000;
+const TRANSACTION_LOAD_BYTES_MIN: u64 = 32 << 20;
 
 /// What the shards of a node share.
 #[derive(Default)]
@@ -101,14 +104,15 @@ impl Tiering {
         self.load_timeout_ms.store(timeout_ms, Relaxed);
     }
 
-    /// `cold-load-timeout`; 0 means no limit.
-    pub fn load_timeout_ms(&self) -> u64 {
-        self.load_timeout_ms.load(Relaxed)
+    /// How much of whole values a transaction may load; `None` without `cold-load-timeout`.
+    pub fn transaction_load_bytes_max(&self) -> Option<u64> {
+        let timeout_ms = self.load_timeout_ms.load(Relaxed);
+        (timeout_ms > 0).then(|| (timeout_ms * LOADED_BYTES_PER_MS).max(TRANSACTION_LOAD_BYTES_MIN))
     }
 
     /// The timer for the next write, transaction or script.
     pub fn load_timer(&self) -> LoadTimer {
-        let timeout_ms = if self.limit_bytes() > 0 { self.load_timeout_ms() } else { 0 };
+        let timeout_ms = if self.limit_bytes() > 0 { self.load_timeout_ms.load(Relaxed) } else { 0 };
         LoadTimer::new(Duration::from_millis(timeout_ms))
     }
 

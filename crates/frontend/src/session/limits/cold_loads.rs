@@ -20,8 +20,6 @@ const SLICE_BYTES: u64 = 32 << 20;
 const CHUNK_BYTES: u64 = 16 << 10;
 /// A write or transaction that may load more chunks is evaluated.
 const UNEVALUATED_CHUNKS_MAX: u64 = 8192;
-/// How much of whole values a transaction may load for each ms of `cold-load-timeout`.
-const BYTES_PER_MS: u64 = 100_000;
 /// While apply holds the data lock, a value counts as the largest cold one, and at least as this much.
 const UNKNOWN_VALUE_BYTES_MIN: usize = 128 << 10;
 
@@ -91,9 +89,8 @@ impl Session {
             0 => 0,
             count => count * self.node.stats.tiering.largest_cold_bytes().max(UNKNOWN_VALUE_BYTES_MIN) as u64,
         };
-        let timeout_ms = self.node.stats.tiering.load_timeout_ms();
-        let is_too_much = |bytes| transaction.is_some() && bytes > SLICE_BYTES.max(timeout_ms * BYTES_PER_MS);
-        if is_write && timeout_ms > 0 {
+        if let Some(bytes_max) = self.node.stats.tiering.transaction_load_bytes_max().filter(|_| is_write) {
+            let is_too_much = |bytes| transaction.is_some() && bytes > bytes_max;
             if is_too_much(estimate.value_bytes) {
                 return Err(if exchange.must_wait() {
                     Stop::Wait(Next::Replies)
