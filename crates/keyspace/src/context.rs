@@ -37,7 +37,8 @@ pub enum Semantics {
     V1,
     /// For log entries of formats 4 to 6.
     V2,
-    /// For log entries of format 7, and for reads that do not go through the log. Only commands of modules differ from V2.
+    /// For log entries of format 7, and for reads that do not go through the log. Only commands of modules, and
+    /// how many expired fields an entry removes, differ from V2.
     V3,
 }
 

@@ -20,7 +20,7 @@ fn hashes_with_field_ttls_stay_cold_and_expire_together() {
     }
     each_key(&mut client, "HEXPIRE KEY 9000 FIELDS 1 spare");
     wait_for("cold hashes", || (number(&server, "cairn_resident_bytes") < 32 << 20).then_some(()));
-    // One entry then removes a field of every hash.
+    // A field of every hash is then due at once.
     assert_eq!(client.run("DEBUG SET-ACTIVE-EXPIRE 0"), Value::ok());
     each_key(&mut client, "HPEXPIRE KEY 1 FIELDS 1 spare");
     assert_eq!(client.run("DEBUG SET-ACTIVE-EXPIRE 1"), Value::ok());

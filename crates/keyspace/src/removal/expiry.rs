@@ -4,12 +4,16 @@ use slot::Slot;
 
 use crate::changes::effects::{Expired, TouchedKey};
 use crate::changes::events::EventClass;
+use crate::context::Semantics;
 use crate::keyspace::{KeyLocation, Keyspace};
 use crate::layout::database::Database;
 use crate::layout::expiry_index::ExpiryIndex;
 use crate::layout::records::StoredRecord;
 use crate::values::collection::CollectionValue;
 use crate::values::hash::HashValue;
+
+/// How much of hashes one entry visits for their expired fields, because a replica may have to load them all.
+const EXPIRING_HASH_BYTES_MAX: usize = 32 << 20;
 
 /// The next expiry time, and the location of its key. Several keys with the same hash share a location.
 type NextExpiry = (u64, KeyLocation);
@@ -44,6 +48,12 @@ impl Keyspace {
     /// follow in the same order, and then by name. Returns how many were removed. The next command must begin with
     /// [`Keyspace::begin_command`].
     pub fn remove_expired(&mut self, now_ms: u64, count_max: usize) -> usize {
+        self.remove_expired_as(Semantics::V3, now_ms, count_max)
+    }
+
+    /// As [`Self::remove_expired`], for an entry with these semantics. From V3 on, the hash that exceeds
+    /// `EXPIRING_HASH_BYTES_MAX` is the last one. All its expired fields go next, so that large hashes keep pace.
+    pub fn remove_expired_as(&mut self, semantics: Semantics, now_ms: u64, count_max: usize) -> usize {
         self.clock_ms = self.clock_ms.max(now_ms);
         self.begin_command();
         let count_max = if self.expires_actively() { count_max } else { 0 };
@@ -58,7 +68,9 @@ impl Keyspace {
         }
         let first_event = self.effects.events.len();
         let mut loaded_bytes = 0;
+        let mut room_bytes = if semantics >= Semantics::V3 { EXPIRING_HASH_BYTES_MAX } else { usize::MAX };
         while count < count_max
+            && room_bytes > 0
             && let Some((expires_at_ms, location)) = self.next_expiring(|database| &database.field_expiries)
             && expires_at_ms <= self.clock_ms
         {
@@ -66,7 +78,7 @@ impl Keyspace {
                 keyspace.part(location).expect("the key is there").field_expiry_ms(&record) == Some(expires_at_ms)
             });
             count += self.change_within_memory(location, &key, &mut loaded_bytes, |keyspace| {
-                keyspace.expire_fields(location, &key, expires_at_ms, count_max - count)
+                keyspace.expire_fields(location, &key, expires_at_ms, count_max - count, &mut room_bytes)
             });
         }
         // Consecutive expired fields of one hash produce a single event.
@@ -153,13 +165,23 @@ impl Keyspace {
         expiring.map(|record| record.key).min().expect("an indexed expiry time belongs to a key").to_vec()
     }
 
-    /// Removes up to `count_max` fields of a hash that expire at `expires_at_ms`. Returns how many were removed.
-    fn expire_fields(&mut self, location: KeyLocation, key: &[u8], expires_at_ms: u64, count_max: usize) -> usize {
+    /// Removes up to `count_max` fields of a hash that expire at `expires_at_ms`, or all expired ones if the hash uses up
+    /// `room_bytes`. Returns how many were removed.
+    fn expire_fields(
+        &mut self,
+        location: KeyLocation,
+        key: &[u8],
+        expires_at_ms: u64,
+        count_max: usize,
+        room_bytes: &mut usize,
+    ) -> usize {
+        let clock_ms = self.clock_ms;
         let mut hash = self.edit_at::<HashValue>(location, key).expect("only hashes have fields that expire");
+        *room_bytes = room_bytes.saturating_sub(sampled_bytes(&hash));
+        let until_ms = if *room_bytes == 0 { clock_ms } else { expires_at_ms };
         let mut count = 0;
         while count < count_max
-            && let Some(expiring) =
-                hash.next_expiring().filter(|expiring| expiring.expires_at_ms == Some(expires_at_ms))
+            && let Some(expiring) = hash.next_expiring().filter(|expiring| expiring.expires_at_ms <= Some(until_ms))
         {
             let field = expiring.field.to_vec();
             hash.record_expired_field(&field);
@@ -170,4 +192,14 @@ impl Keyspace {
         hash.record_expired_fields(count, EventClass::Expired);
         count
     }
+}
+
+/// Estimates the size of a hash from a few fields. Unlike its allocated size, that is the same on every replica.
+fn sampled_bytes(hash: &HashValue) -> usize {
+    const SAMPLES_MAX: usize = 8;
+    const FIELD_OVERHEAD_BYTES: usize = 64;
+    let count = hash.len().min(SAMPLES_MAX);
+    let samples = (0..count).map(|sample| hash.field_at(sample * hash.len() / count));
+    let bytes: usize = samples.map(|timed| FIELD_OVERHEAD_BYTES + timed.field.len() + timed.value.len()).sum();
+    bytes.checked_div(count).unwrap_or(0).saturating_mul(hash.len())
 }

@@ -158,7 +158,7 @@ impl<'a> Turn<'a> {
     fn remove_expired(&mut self, header: &Header, count_max: usize) {
         // During an import, keys do not expire here. Only the source server removes them.
         let count_max = if self.data.import.is_some() { 0 } else { count_max };
-        self.data.remove_expired(header.now_ms, count_max);
+        self.data.remove_expired_as(header.semantics(), header.now_ms, count_max);
         self.handle_effects();
     }
 
