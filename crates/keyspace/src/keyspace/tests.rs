@@ -369,9 +369,9 @@ fn a_frozen_state_is_restored() {
 fn one_entry_expires_the_fields_of_few_large_hashes() {
     let (mut keyspace, now) = (keyspace(), at(1));
     let settings = *keyspace.settings();
-    for key in 0..5 {
+    for key in [b"a", b"b", b"c", b"d", b"e"] {
         keyspace.begin_command();
-        let mut hash = keyspace.edit_or_new::<HashValue>(&now, &[key]).unwrap();
+        let mut hash = keyspace.edit_or_new::<HashValue>(&now, key).unwrap();
         hash.insert(b"body", &vec![0; 12 << 20], ExpiryChange::Keep, &settings);
         for field in 0..3 {
             hash.insert(&[field], b"", ExpiryChange::At(10 + u64::from(field)), &settings);
@@ -379,5 +379,5 @@ fn one_entry_expires_the_fields_of_few_large_hashes() {
     }
     // The third hash is the last one, and loses all its expired fields.
     assert_eq!(keyspace.remove_expired(11, 64), 1 + 1 + 2);
-    assert_eq!(keyspace.remove_expired_as(crate::Semantics::V2, 12, 64), 15 - 4);
+    assert_eq!(keyspace.remove_expired_as(Semantics::V2, 12, 64), 15 - 4);
 }
