@@ -68,7 +68,7 @@ impl Session {
         let mut rewritten = None;
         let arguments = self.restrict(spec, sent, &mut rewritten);
         let next = self.route(spec, arguments, reading, exchange);
-        let next = next.or_else(|| self.check_limits(spec, arguments, exchange));
+        let next = next.or_else(|| self.check_limits(spec, arguments, reading, exchange));
         let next = next.unwrap_or_else(|| self.queue_or_run(spec, arguments, reading, exchange));
         let next = self.follow_up(follow_up, next, exchange);
         if let Some(audit) = audit {
@@ -97,9 +97,15 @@ impl Session {
 
     /// Stops a command for which the shard lacks memory or replicas. `None`: the command continues.
     #[inline]
-    fn check_limits(&mut self, spec: &'static Spec, arguments: Arguments<'_>, exchange: &mut Exchange) -> Option<Next> {
+    fn check_limits(
+        &mut self,
+        spec: &'static Spec,
+        arguments: Arguments<'_>,
+        reading: &mut ReadAccess<'_>,
+        exchange: &mut Exchange,
+    ) -> Option<Next> {
         let checked = self.ask_for_memory(spec, arguments, exchange);
-        let checked = checked.and_then(|()| self.check_cold_loads(spec, arguments, exchange));
+        let checked = checked.and_then(|()| self.check_cold_loads(spec, arguments, reading, exchange));
         let stop = checked.and_then(|()| self.check_min_replicas(spec, exchange)).err()?;
         Some(self.stop(stop, Some(spec), arguments, exchange))
     }

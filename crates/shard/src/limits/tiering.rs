@@ -35,8 +35,9 @@ const FOLLOWER_SHARE: u64 = 16;
 const KEPT_SHARE: u64 = 8;
 /// A node without a limit starts with `memory / STARTING_SHARE`. With less, a replay would load hot values again and again.
 const STARTING_SHARE: u64 = 4;
-/// A transaction may load this much for each ms of `cold-load-timeout`, and at least the largest cold value.
-const LOADED_BYTES_PER_MS: u64 = 100_000;
+/// A transaction may load this much for each ms of `cold-load-timeout`, and at least the largest cold value. The
+/// rate is that of a busy node under an rlimit, which spills as much as it loads and unmaps what it frees.
+const LOADED_BYTES_PER_MS: u64 = 20_000;
 const TRANSACTION_LOAD_BYTES_MIN: u64 = 32 << 20;
 
 /// What the shards of a node share.
@@ -116,9 +117,9 @@ impl Tiering {
         LoadTimer::new(Duration::from_millis(timeout_ms))
     }
 
-    /// The size of the largest cold value, rounded down to whole megabytes.
+    /// The size of the largest cold value, rounded up to whole megabytes.
     pub fn largest_cold_bytes(&self) -> usize {
-        self.spill.get().map_or(0, |spill| spill.large.largest_bytes())
+        self.spill.get().map_or(0, |spill| spill.large.largest_bytes() + (1 << 20))
     }
 
     /// Lets a node without a limit spill from now on.

@@ -13,15 +13,13 @@ use resp::{ArgumentRanges, Arguments};
 use crate::session::rejection::{Rejection, Stop};
 use crate::session::transaction::Transaction;
 use crate::session::transaction::queue::stored;
-use crate::session::{Exchange, Next, Session, command_kind};
+use crate::session::{Exchange, Next, ReadAccess, Session, command_kind};
 
-const SLICE_BYTES: u64 = 32 << 20;
+const SLICE_BYTES: u64 = 16 << 20;
 /// Loading a chunk takes about as long as loading this much of a whole value.
 const CHUNK_BYTES: u64 = 16 << 10;
 /// A write or transaction that may load more chunks is evaluated.
 const UNEVALUATED_CHUNKS_MAX: u64 = 8192;
-/// While apply holds the data lock, a value counts as the largest cold one, and at least as this much.
-const UNKNOWN_VALUE_BYTES_MIN: usize = 128 << 10;
 
 /// How much the staged commands of a connection may load.
 #[derive(Default)]
@@ -36,26 +34,30 @@ struct Estimate {
     /// The size of the cold values in `keys`.
     value_bytes: u64,
     keys: BTreeSet<(usize, Box<[u8]>)>,
-    /// How many values could not be looked up.
+    /// How many values could not be looked up, because apply holds the data lock. Each counts as the largest cold one.
     unknown_count: u64,
 }
 
 impl Estimate {
-    /// `keyspace` is `None` while apply holds the data lock.
-    fn add(&mut self, keyspace: Option<&Keyspace>, database: usize, spec: &Spec, arguments: Arguments<'_>) {
+    fn add(&mut self, reading: &mut ReadAccess<'_>, database: usize, spec: &Spec, arguments: Arguments<'_>) {
         let chunk_count = commands::chunk_count_max(spec, arguments) as u64;
         let keys = spec.keys(arguments).into_iter().flatten().filter_map(|position| arguments.get(position));
         for (number, key) in keys.enumerate() {
-            if chunk_count > 0 && keyspace.is_none_or(|keyspace| may_be_cold_queue(keyspace, database, key)) {
+            // A long queue is never cold as a whole, so a push loads little.
+            let needs_value = spec.needs_value(number, arguments) && !spec.flags.contains(Flags::PUSHES_ARGUMENTS);
+            if !needs_value && chunk_count == 0 {
+                continue;
+            } else if reading.is_busy() {
                 self.chunk_count = self.chunk_count.saturating_add(chunk_count);
-            }
-            if !spec.needs_value(number, arguments) {
+                self.unknown_count += 1;
                 continue;
             }
-            match keyspace.map(|keyspace| keyspace.cold_key(database, key)) {
-                // A long queue is never cold as a whole.
-                None if !spec.flags.contains(Flags::PUSHES_ARGUMENTS) => self.unknown_count += 1,
-                Some(Some(cold)) if self.keys.insert((database, key.into())) => self.value_bytes += cold.bytes() as u64,
+            let keyspace: &Keyspace = reading.data();
+            match keyspace.cold_key(database, key) {
+                Some(cold) if self.keys.insert((database, key.into())) => self.value_bytes += cold.bytes() as u64,
+                None if chunk_count > 0 && may_be_cold_queue(keyspace, database, key) => {
+                    self.chunk_count = self.chunk_count.saturating_add(chunk_count);
+                }
                 _ => (),
             }
         }
@@ -69,6 +71,7 @@ impl Session {
         &mut self,
         spec: &Spec,
         arguments: Arguments<'_>,
+        reading: &mut ReadAccess<'_>,
         exchange: &Exchange,
     ) -> Result<(), Stop> {
         if self.replica.shard.limits.headroom.cold_bytes() <= SLICE_BYTES || self.multi.queues(spec) {
@@ -77,17 +80,20 @@ impl Session {
         let is_write = spec.is_write() || command_kind::is_exec(spec);
         if !exchange.must_wait() {
             self.limits.cold_loads.staged_bytes = 0;
-            if !is_write {
-                // It runs outside of the log.
+            // A read runs outside of the log, and a first write loads its values ahead.
+            if !is_write || !command_kind::is_exec(spec) && commands::chunk_count_max(spec, arguments) == 0 {
                 return Ok(());
             }
         }
         let transaction = self.multi.queued().filter(|_| command_kind::is_exec(spec));
-        let estimate = transaction
-            .map_or_else(|| self.estimate_command(spec, arguments), |queued| self.estimate_transaction(queued));
+        let estimate = match transaction {
+            Some(transaction) => self.estimate_transaction(transaction, reading),
+            None => self.estimate_command(spec, arguments, reading),
+        };
+        reading.release();
         let unknown_bytes = match estimate.unknown_count {
             0 => 0,
-            count => count * self.node.stats.tiering.largest_cold_bytes().max(UNKNOWN_VALUE_BYTES_MIN) as u64,
+            count => count * self.node.stats.tiering.largest_cold_bytes() as u64,
         };
         if let Some(bytes_max) = self.node.stats.tiering.transaction_load_bytes_max().filter(|_| is_write) {
             let is_too_much = |bytes| transaction.is_some() && bytes > bytes_max;
@@ -113,24 +119,16 @@ impl Session {
         Ok(())
     }
 
-    fn estimate_command(&self, spec: &Spec, arguments: Arguments<'_>) -> Estimate {
-        // The connection may hold the lock already, so it must not wait behind apply.
-        let data = self.replica.shard.data.blocking().try_read();
+    fn estimate_command(&self, spec: &Spec, arguments: Arguments<'_>, reading: &mut ReadAccess<'_>) -> Estimate {
         let mut estimate = Estimate::default();
-        estimate.add(data.as_ref().map(|data| &***data), self.context.database(), spec, arguments);
+        estimate.add(reading, self.context.database(), spec, arguments);
         estimate
     }
 
-    fn estimate_transaction(&self, transaction: &Transaction) -> Estimate {
-        /// A longer transaction is worth a short wait for the lock.
-        const SHORT_COUNT: usize = 8;
-        let access = &self.replica.shard.data;
-        let data =
-            if transaction.data_count() > SHORT_COUNT { access.try_read() } else { access.blocking().try_read() };
+    fn estimate_transaction(&self, transaction: &Transaction, reading: &mut ReadAccess<'_>) -> Estimate {
         let (mut ranges, mut estimate) = (ArgumentRanges::default(), Estimate::default());
         transaction.each_about_data(self.context.database(), self.context.open_databases(), |queued, database| {
-            let arguments = stored(transaction.raw(queued), &mut ranges);
-            estimate.add(data.as_ref().map(|data| &***data), database, queued.spec, arguments);
+            estimate.add(reading, database, queued.spec, stored(transaction.raw(queued), &mut ranges));
         });
         estimate
     }
@@ -141,5 +139,5 @@ fn may_be_cold_queue(keyspace: &Keyspace, database: usize, key: &[u8]) -> bool {
     let mut context = Context::of_entry(database, 0, 0);
     context.no_touch = true;
     context.ignore_missed();
-    keyspace.may_load(database, key) && keyspace.cold_key(database, key).is_none() || !keyspace.exists(&context, key)
+    keyspace.may_load(database, key) || !keyspace.exists(&context, key)
 }
