@@ -61,6 +61,7 @@
 
 mod args;
 mod blocking;
+mod chunk_rules;
 mod chunks;
 mod cost;
 mod data;

@@ -26,7 +26,7 @@ use resp::{Arguments, Reply};
 
 use crate::args::Args;
 use crate::blocking::Waits;
-use crate::chunks::{ChunkRule, FEW_CHUNKS};
+use crate::chunk_rules::{ChunkRule, FEW_CHUNKS};
 use crate::cost::Cost;
 use crate::error::CommandResult;
 use crate::node::cluster::ClusterCommand;

@@ -11,7 +11,7 @@ use resp::Reply;
 
 use crate::args::Args;
 use crate::blocking::{TimeoutPosition, Waits};
-use crate::chunks::ALL_CHUNKS;
+use crate::chunk_rules::ALL_CHUNKS;
 use crate::cost;
 use crate::data::pops::Pops;
 use crate::error::{CommandError, CommandResult};

@@ -17,7 +17,7 @@ use resp::Reply;
 
 use crate::args::Args;
 use crate::blocking::{TimeoutPosition, Waits};
-use crate::chunks::{ALL_CHUNKS, CHUNK_PER_ARGUMENT, TRIMMED_CHUNKS};
+use crate::chunk_rules::{ALL_CHUNKS, CHUNK_PER_ARGUMENT, TRIMMED_CHUNKS};
 use crate::cost;
 use crate::error::{CommandError, CommandResult, StreamError};
 use crate::growth_rules::TAKES_ELEMENTS;
