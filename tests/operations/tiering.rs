@@ -70,6 +70,13 @@ fn await_limit(server: &Server) {
     assert!(number(server, "cairn_cold_bytes") > 4 * LIMIT_BYTES);
 }
 
+/// Sends commands as one pipeline, and returns their replies.
+fn pipeline(client: &mut Client, lines: &[String]) -> Vec<Value> {
+    let encoded = |line: &String| wire::encode(&Vec::from_iter(line.split(' ').map(str::as_bytes)));
+    client.send(&Vec::from_iter(lines.iter().flat_map(encoded))).expect("it is connected");
+    lines.iter().map(|_| client.reply().expect("the connection stays open")).collect()
+}
+
 #[test]
 fn a_server_holds_more_than_its_limit_also_after_a_restart() {
     let mut server = Server::start(&LIMIT);

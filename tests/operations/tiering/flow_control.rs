@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 
 use super::memory_cap::{LIMIT, fill_strings};
-use super::{number, spill_file};
+use super::{number, pipeline, spill_file};
 use crate::harness::server::UNDER_SMALL_RLIMIT;
 use crate::harness::trio::Trio;
 use crate::harness::{Client, TIMEOUT, Value, wait_for, wire};
@@ -30,24 +30,29 @@ fn a_replica_that_loads_a_value_for_each_write_sets_the_pace_unless_it_hangs() {
     assert_eq!(trio.nodes[slow].client().run("CONFIG SET maxmemory-resident 1mb"), Value::ok());
     wait_for("cold values", || (number(&trio.nodes[slow], "cairn_cold_bytes") > 0).then_some(()));
 
-    let mut write = |count| {
-        for hash in (0..HASH_COUNT).cycle().take(count) {
-            assert!(!client.run(&format!("HINCRBY h{hash} count 1")).is_error(""));
+    let mut hashes = (0..HASH_COUNT).cycle();
+    let mut write = |pipeline_count, depth| {
+        for _ in 0..pipeline_count {
+            let lines = Vec::from_iter(hashes.by_ref().take(depth).map(|hash| format!("HINCRBY h{hash} count 1")));
+            assert!(!pipeline(&mut client, &lines).iter().any(|reply| reply.is_error("")));
         }
     };
     let is_limited = |trio: &Trio| number(&trio.nodes[leader], "cairn_flow_controlled_shards") == 1;
+    // The writes speed up until they are just too fast. A replica works off a sudden burst in memory instead.
+    let mut depth = 0;
     wait_for("flow control", || {
-        write(10 * HASH_COUNT);
+        depth += 1;
+        write(10 * HASH_COUNT, depth);
         is_limited(&trio).then_some(())
     });
     let loads = |trio: &Trio| number(&trio.nodes[slow], "cairn_cold_loads");
     let before = loads(&trio);
-    write(1000);
-    let load_count = loads(&trio) - before;
-    assert!(load_count >= 500, "the replica has made {load_count} loads during 1000 writes");
+    write(1000, depth);
+    let (load_count, write_count) = (loads(&trio) - before, 1000 * depth as u64);
+    assert!(2 * load_count >= write_count, "the replica has made {load_count} loads during {write_count} writes");
 
     trio.nodes[slow].process().signal(Signal::STOP);
-    write(100);
+    write(100, 1);
     wait_for("the end of flow control", || (!is_limited(&trio)).then_some(()));
     trio.nodes[slow].process().signal(Signal::CONT);
 }

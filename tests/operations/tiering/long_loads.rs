@@ -1,9 +1,8 @@
 //! No write, transaction or pipeline stops its shard for long while it loads cold values.
 
 use super::memory_cap::write;
-use super::{LIMIT, await_limit, number};
+use super::{LIMIT, await_limit, number, pipeline};
 use crate::harness::nodes::Nodes;
-use crate::harness::wire::encode;
 use crate::harness::{Client, Server, Value, wait_for};
 
 /// So many elements of [`BODY_BYTES`] have more chunks than a write may visit without an evaluation.
@@ -21,13 +20,6 @@ fn await_cold_data(server: &Server) {
 
 fn is_timed_out(reply: &Value) -> bool {
     reply.is_error("") && reply.text().contains("cold-load-timeout")
-}
-
-/// Sends commands as one pipeline, and returns their replies.
-fn pipeline(client: &mut Client, lines: &[String]) -> Vec<Value> {
-    let encoded = |line: &String| encode(&Vec::from_iter(line.split(' ').map(str::as_bytes)));
-    client.send(&Vec::from_iter(lines.iter().flat_map(encoded))).expect("it is connected");
-    lines.iter().map(|_| client.reply().expect("the connection stays open")).collect()
 }
 
 /// Lifts the timeout, and returns the first reply to `line` that is no refusal.
