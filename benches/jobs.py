@@ -17,7 +17,7 @@ from servers import (
     Server,
     cluster_tool,
     free_port,
-    peer_options,
+    peer_parser,
     print_ratio,
     rate,
     started,
@@ -76,7 +76,7 @@ def compare(label: str, measure: Callable[[Server], float], ours: Server, theirs
 
 
 def main() -> None:
-    options = peer_options(__doc__)
+    options = peer_parser(__doc__).parse_args()
     print_row(["", "Cairn, k/s", "Valkey, k/s", "Cairn ÷ Valkey (range)"])
     print_row(["---"] * 4)
     with started(options.valkey, *SYNCED) as valkey:

@@ -13,7 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 import redis
@@ -148,21 +148,39 @@ def p99(values: list[float]) -> float:
     return sorted(values)[len(values) * 99 // 100]
 
 
-def peer_options(description: str | None) -> argparse.Namespace:
+def peer_parser(description: str | None) -> argparse.ArgumentParser:
     """The command line of a benchmark that starts Cairn and Valkey itself."""
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("cairn", type=pathlib.Path, help="the program of Cairn's server")
     parser.add_argument("valkey", type=pathlib.Path, help="the program of Valkey's server")
     parser.add_argument("--rounds", type=int, default=5, help="how often each server is measured (5)")
-    return parser.parse_args()
+    return parser
+
+
+def ratio(ours: Iterable[float], theirs: Iterable[float]) -> str:
+    """The median of the rounds' ratios, and their range."""
+    ratios = [first / second for first, second in zip(ours, theirs, strict=True) if second]
+    if not ratios:
+        return "–"
+    spread = f" ({min(ratios):.2f}–{max(ratios):.2f})" if len(ratios) > 1 else ""
+    return f"{statistics.median(ratios):.2f}{spread}"
+
+
+def print_heading(title: str, has_baseline: bool) -> None:
+    cells = [title, "Cairn", "Valkey", "Cairn ÷ Valkey (range)", *["Cairn ÷ baseline (range)"] * has_baseline]
+    print(f"| {' | '.join(cells)} |\n|{' --- |' * len(cells)}")
+
+
+def print_figures(name: str, rounds: Iterable[Iterable[float]]) -> None:
+    """Prints a table row. Each round has a figure of Cairn, one of its peer, and perhaps one of the baseline."""
+    ours, *others = zip(*rounds, strict=True)
+    medians = [f"{statistics.median(side):,.2f}" for side in (ours, others[0])]
+    print(f"| {' | '.join([name, *medians, *(ratio(ours, other) for other in others)])} |", flush=True)
 
 
 def print_ratio(name: str, ours: Callable[[], float], theirs: Callable[[], float], rounds: int) -> None:
     """Measures both in turn, and prints a table row with their medians and their ratio."""
-    pairs = [(ours(), theirs()) for _ in range(rounds)]
-    ratios = [first / second for first, second in pairs]
-    medians = " | ".join(f"{statistics.median(side):,.2f}" for side in zip(*pairs, strict=True))
-    print(f"| {name} | {medians} | {statistics.median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f}) |", flush=True)
+    print_figures(name, [(ours(), theirs()) for _ in range(rounds)])
 
 
 def compare(description: str | None, measure: Callable[[pathlib.Path, int], Figures], count: int, rounds: int) -> None:
@@ -173,17 +191,15 @@ def compare(description: str | None, measure: Callable[[pathlib.Path, int], Figu
     parser.add_argument("valkey", type=pathlib.Path, help="the program of a real server")
     parser.add_argument("--count", type=int, default=count, help=f"how many keys or clients ({count})")
     parser.add_argument("--rounds", type=int, default=rounds, help=f"how often each server is measured ({rounds})")
+    parser.add_argument("--baseline", type=pathlib.Path, help="another build of Cairn, which is measured too")
     options = parser.parse_args()
-    for program in (options.cairn, options.valkey):
+    programs = [program for program in (options.cairn, options.valkey, options.baseline) if program]
+    for program in programs:
         if not program.is_file():
             parser.error(f"{program}: there is no such program")
-    results = [(measure(options.cairn, options.count), measure(options.valkey, options.count)) for _ in range(options.rounds)]
+    results = [[measure(program, options.count) for program in programs] for _ in range(options.rounds)]
     print(f"### {title}\n\nCount: {options.count:,}. Rounds: {options.rounds}.\n")
-    print("| | Cairn | Valkey | Cairn's ÷ Valkey's (least to most) |\n| --- | --- | --- | --- |")
+    print_heading("", bool(options.baseline))
     for name in results[0][0]:
-        cairn, valkey = (statistics.median(result[side][name] for result in results) for side in (0, 1))
-        ratios = [ours[name] / theirs[name] for ours, theirs in results if theirs[name]]
-        ratio = f"{statistics.median(ratios):.2f}" if ratios else "–"
-        spread = f" ({min(ratios):.2f}–{max(ratios):.2f})" if len(ratios) > 1 else ""
-        print(f"| {name} | {cairn:,.2f} | {valkey:,.2f} | {ratio}{spread} |")
+        print_figures(name, [[figures[name] for figures in result] for result in results])
     print()

@@ -39,6 +39,9 @@ use crate::tree::Tree;
 use load::{Load, Workload};
 use pauses::{TYPES, Type};
 
+/// The name of the server of `--baseline` in the tables.
+const BASELINE: &str = "baseline";
+
 /// One benchmark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Benchmark {
@@ -55,7 +58,8 @@ enum Benchmark {
     Alone(&'static str),
     SameWork,
     Counts,
-    /// A Python script in `benches/` that measures the proxy, and can compare it with another build.
+    Check,
+    /// A Python script in `benches/` that measures the proxy.
     Proxy(&'static str),
     Log,
     /// A Python script in `benches/`.
@@ -83,7 +87,7 @@ const BENCHMARKS: [(&str, Benchmark, &str); 26] = [
     ("expiry", Benchmark::Python("expiry"), "A million keys that expire"),
     ("moves", Benchmark::Python("moves"), "The migration of a third of all slots, under load"),
     ("files", Benchmark::Python("files"), "SAVE, loading a file, and a backup"),
-    ("check", Benchmark::Python("check"), "Writes during a check of ten million keys"),
+    ("check", Benchmark::Check, "Writes during a check of ten million keys"),
     ("families", Benchmark::Python("families"), "Each family of commands, and scripts"),
     ("latency", Benchmark::Python("latency"), "20,000 writes a second on schedule, and one client of redis-py"),
     ("six_nodes", Benchmark::Python("six_nodes"), "redis-benchmark --cluster"),
@@ -111,7 +115,7 @@ const ALL: [Benchmark; 22] = [
     Benchmark::Python("expiry"),
     Benchmark::Python("moves"),
     Benchmark::Python("files"),
-    Benchmark::Python("check"),
+    Benchmark::Check,
     Benchmark::Python("families"),
     Benchmark::Python("latency"),
     Benchmark::Python("six_nodes"),
@@ -139,7 +143,7 @@ pub(crate) struct Setting<'a> {
     tree: &'a Tree,
     /// A release build of Cairn's server.
     binary: PathBuf,
-    /// Another build, which the benchmarks of the proxy compare with `binary`.
+    /// Another build, which takes its turns beside `binary`.
     baseline: Option<PathBuf>,
     /// The number of rounds. Each round measures every contender.
     pairs: u32,
@@ -182,6 +186,14 @@ impl Setting<'_> {
         Ok((script, home.join("bin/valkey-server")))
     }
 
+    /// Runs a script that can measure the baseline too.
+    fn run_with_baseline(&self, mut script: Command) -> Outcome {
+        if let Some(baseline) = &self.baseline {
+            script.arg("--baseline").arg(baseline);
+        }
+        expect_success(&mut script)
+    }
+
     /// The binary of a real valkey-server, from the environment or from the set-up.
     fn valkey(&self) -> Outcome<PathBuf> {
         let named = std::env::var_os("CAIRN_TEST_VALKEY").map(PathBuf::from);
@@ -202,8 +214,9 @@ pub(crate) fn bench(tree: &Tree, matches: &ArgMatches) -> Outcome {
         None if needs_binary => tree.build("release")?,
         None => PathBuf::new(),
     };
-    if needs_binary && !binary.is_file() {
-        return Err(Error::Failed(format!("{}: there is no such server", binary.display())));
+    let mut servers = needs_binary.then_some(&binary).into_iter().chain(&options.baseline);
+    if let Some(missing) = servers.find(|server| !server.is_file()) {
+        return Err(Error::Failed(format!("{}: there is no such server", missing.display())));
     }
     let setting = Setting {
         tree,
@@ -246,16 +259,20 @@ fn run(setting: &Setting<'_>, benchmark: Benchmark) -> Outcome {
         Benchmark::Counts => expect_success(&mut setting.script_with_valkey_9("counts")?.0),
         Benchmark::SameWork => {
             let (mut script, server) = setting.script_with_valkey_9("same_work")?;
-            expect_success(script.arg(server).arg(format!("--rounds={}", setting.pairs)))
+            script.arg(server).arg(format!("--rounds={}", setting.pairs));
+            setting.run_with_baseline(script)
         }
-        Benchmark::Python(name) => expect_success(setting.script(name)?.arg(setting.valkey()?)),
+        // A baseline may be a release that cannot compare its replicas.
+        Benchmark::Check => expect_success(setting.script("check")?.arg(setting.valkey()?)),
+        Benchmark::Python(name) => {
+            let mut script = setting.script(name)?;
+            script.arg(setting.valkey()?);
+            setting.run_with_baseline(script)
+        }
         Benchmark::Proxy(name) => {
             let mut script = setting.script(name)?;
             script.args([format!("--rounds={}", setting.pairs), format!("--seconds={}", setting.time.as_secs())]);
-            if let Some(baseline) = &setting.baseline {
-                script.arg("--baseline").arg(baseline);
-            }
-            expect_success(&mut script)
+            setting.run_with_baseline(script)
         }
         Benchmark::Log => {
             println!("### The log on disk\n\n```text");
@@ -276,7 +293,7 @@ pub(crate) fn command() -> clap_builder::Command {
         .args([
             arg!([what] "What to measure (default: all but pauses, log and counts)").value_parser(names),
             binary("Measure this server (default: builds target/release/cairn-server)"),
-            arg!(--baseline <PATH> "For proxy and transactions: also compare with this server")
+            arg!(--baseline <PATH> "Also compare rates, restarts and memory with this build of Cairn")
                 .value_parser(value_parser!(PathBuf)),
             count(arg!(--pairs <N> "Rounds"), "5"),
             count(arg!(--seconds <N> "The length of each measurement"), "5"),

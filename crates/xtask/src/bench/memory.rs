@@ -6,12 +6,12 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::Setting;
 use super::clock;
 use super::load::{Loader, key, load_keys};
 use super::server::{Scratch, Server};
 use super::statistics::{Ratio, median};
 use super::table::Table;
+use super::{BASELINE, Setting};
 use crate::stage::{Error, Outcome};
 
 /// The memory counts as stable when it changed by less than this for [`REST`].
@@ -138,30 +138,37 @@ fn members(numbers: std::ops::Range<u64>) -> Vec<String> {
     ["ZADD".to_owned(), "sorted".to_owned()].into_iter().chain(pairs).collect()
 }
 
-/// Measures both servers with each set of data, and prints the table.
+/// Measures the servers with each set of data, and prints the table.
 pub(crate) fn memory(setting: &Setting<'_>) -> Outcome {
-    let mut table = Table::new(&["data", "server", "empty", "loaded", "peak", "loaded: Cairn ÷ Valkey (95 %)"]);
+    let mut table = Table::new(&["data", "server", "empty", "loaded", "peak", "loaded: Cairn's ÷ its own (95 %)"]);
     for data in ALL {
-        let (mut cairn, mut valkey) = (Vec::new(), Vec::new());
+        let (mut cairn, mut valkey, mut baseline) = (Vec::new(), Vec::new(), Vec::new());
         for round in 1..=setting.pairs {
             eprintln!("== {data}, round {round} of {}", setting.pairs);
             let mut scratch = Scratch::new(setting.tree)?;
             cairn.push(measured(data, &scratch.cairn(&setting.binary)?, setting.keys)?);
             valkey.push(measured(data, &scratch.valkey(&setting.valkey()?)?, setting.keys)?);
+            if let Some(binary) = &setting.baseline {
+                baseline.push(measured(data, &scratch.cairn(binary)?, setting.keys)?);
+            }
         }
-        let ratio = Ratio::of(&mebibytes(&cairn, |sample| sample.loaded), &mebibytes(&valkey, |sample| sample.loaded));
+        let loaded = |samples: &[Sample]| mebibytes(samples, |sample| sample.loaded);
         let name = format!("{} {data}", data.count(setting.keys));
-        for (name, server, samples, ratio) in
-            [(name, "Cairn", &cairn, ratio.to_string()), (String::new(), "Valkey", &valkey, String::new())]
-        {
-            let cell = |of: fn(&Sample) -> u64| format!("{:.1}", median(&mebibytes(samples, of)));
-            let [empty, loaded, peak] =
-                [cell(|sample| sample.empty), cell(|sample| sample.loaded), cell(|sample| sample.peak)];
-            table.row([name, server.into(), empty, loaded, peak, ratio]);
+        table.row(row(name, "Cairn", &cairn, "–".into()));
+        for (server, samples) in [("Valkey", valkey), (BASELINE, baseline)] {
+            if !samples.is_empty() {
+                let ratio = Ratio::of(&loaded(&cairn), &loaded(&samples));
+                table.row(row(String::new(), server, &samples, ratio.to_string()));
+            }
         }
     }
     println!("### Memory\n\nResident memory in MiB; medians of {} rounds.\n\n{table}", setting.pairs);
     Ok(())
+}
+
+fn row(data: String, server: &str, samples: &[Sample], ratio: String) -> [String; 6] {
+    let cell = |of: fn(&Sample) -> u64| format!("{:.1}", median(&mebibytes(samples, of)));
+    [data, server.into(), cell(|sample| sample.empty), cell(|sample| sample.loaded), cell(|sample| sample.peak), ratio]
 }
 
 /// Measures a new server.

@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use super::Setting;
 use super::client::ask_once;
 use super::clock;
 use super::load::{key, load_keys, value};
 use super::server::{START_LIMIT, Scratch, Server, info_number};
 use super::statistics::{Ratio, median};
 use super::table::Table;
+use super::{BASELINE, Setting};
 use crate::stage::Outcome;
 
 /// Longer than the second within which Redis syncs its log.
@@ -25,13 +25,16 @@ struct Contender {
     restarts_s: Vec<f64>,
 }
 
-/// Loads both, restarts them in turn and prints the table.
+/// Loads the servers, restarts them in turn and prints the table.
 pub(crate) fn restart(setting: &Setting<'_>) -> Outcome {
     let mut scratch = Scratch::new(setting.tree)?;
-    let mut contenders = [
+    let mut contenders = vec![
         loaded("Cairn", scratch.cairn(&setting.binary)?, setting.keys)?,
         loaded("Redis, appendonly", scratch.redis_logging()?, setting.keys)?,
     ];
+    if let Some(baseline) = &setting.baseline {
+        contenders.push(loaded(BASELINE, scratch.cairn(baseline)?, setting.keys)?);
+    }
     for round in 1..=setting.pairs {
         for contender in &mut contenders {
             let took = restarted(&mut contender.server, setting.keys)?.as_secs_f64();

@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
-use super::Setting;
 use super::clock;
 use super::load::{Load, Workload, load_keys};
 use super::server::{Scratch, Server, info_number, leader_of};
 use super::statistics::{Ratio, median};
 use super::table::Table;
+use super::{BASELINE, Setting};
 use crate::stage::{Error, Outcome};
 
 /// How long an election may take.
@@ -115,12 +115,15 @@ fn per(total: u64, count: u64) -> f64 {
 /// Compares a single Cairn with Valkey without files, and with Redis with a synced log.
 pub(crate) fn standalone(setting: &Setting<'_>) -> Outcome {
     let mut scratch = Scratch::new(setting.tree)?;
-    let contenders = [
+    let mut contenders = vec![
         Contender::cairn("Cairn", vec![scratch.cairn(&setting.binary)?]),
         Contender::cairn("Cairn, io-threads 1", vec![scratch.cairn_with_one_io_thread(&setting.binary)?]),
         Contender::alone("Valkey, in memory", scratch.valkey(&setting.valkey()?)?),
         Contender::alone("Redis, appendfsync always", scratch.redis_always()?),
     ];
+    if let Some(baseline) = &setting.baseline {
+        contenders.push(Contender::cairn(BASELINE, vec![scratch.cairn(baseline)?]));
+    }
     let kinds = [Workload::Get, Workload::Set];
     let loads = kinds.into_iter().flat_map(|kind| [1, 16].map(|pipeline| setting.load(kind, 50, pipeline)));
     let title = "Standalone: requests a second against peers";
@@ -130,10 +133,13 @@ pub(crate) fn standalone(setting: &Setting<'_>) -> Outcome {
 /// Compares SET on three voters with Redis with a synced log, and GET with Valkey without files.
 pub(crate) fn shard(setting: &Setting<'_>) -> Outcome {
     let mut scratch = Scratch::new(setting.tree)?;
-    let mut contenders = [
+    let mut contenders = vec![
         Contender::cairn("Cairn, three voters", scratch.cairn_shard(&setting.binary)?),
         Contender::alone("Redis, appendfsync always", scratch.redis_always()?),
     ];
+    if let Some(baseline) = &setting.baseline {
+        contenders.push(Contender::cairn(BASELINE, scratch.cairn_shard(baseline)?));
+    }
     let loads = [(1, 1), (50, 1), (50, 16)].map(|(clients, pipeline)| setting.load(Workload::Set, clients, pipeline));
     compare(setting, "A shard of three voters: SET against Redis with a synced log", &contenders, &loads)?;
     contenders[1] = Contender::alone("Valkey, in memory", scratch.valkey(&setting.valkey()?)?);
