@@ -19,8 +19,8 @@ pub(crate) struct SkipLog {
 
 impl SkipLog {
     /// Creates an empty file.
-    pub(crate) fn create(tree: &Tree) -> Outcome<Self> {
-        let path = tree.target().join("skipped-tests.tsv");
+    pub(crate) fn create(tree: &Tree, lane: &str) -> Outcome<Self> {
+        let path = tree.target().join(format!("skipped-tests-{lane}.tsv"));
         fs::write(&path, "").map_err(|error| Error::file(&path, &error))?;
         Ok(Self { path })
     }
