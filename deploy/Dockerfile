@@ -1,6 +1,6 @@
 # Build the image `cairn` in the root of the repository: docker build -t cairn -f deploy/Dockerfile .
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /cairn
 COPY . .
 RUN cargo build --locked --profile release-lto && strip target/release-lto/cairn-server target/release-lto/cairn-admin

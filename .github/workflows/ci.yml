@@ -20,7 +20,7 @@ jobs:
     timeout-minutes: ${{ inputs.long && 240 || 90 }}
     # The tests need Debian's packages. They also create namespaces, mounts and containers, which needs privileges.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
       volumes:
         - /var/lib/docker

@@ -24,7 +24,7 @@ jobs:
     timeout-minutes: 90
     # The binaries must run on Debian 12, whose glibc is older than the runner's. Making the images needs privileges.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
       volumes:
         - /var/lib/docker

@@ -117,7 +117,7 @@ impl Options {
             if name.contains("redis") || name.contains("valkey") {
                 options.software = Software::Redis;
             }
-            options.program = Some(path).filter(|_| server != "cairn" && server != "redis");
+            options.program = (server != "cairn" && server != "redis").then_some(path);
         }
         let repeated = [
             ("--server", options.server.clone()),

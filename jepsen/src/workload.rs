@@ -130,8 +130,8 @@ pub(crate) fn defaults() -> Vec<&'static dyn Workload> {
 
 /// Gives the nodes the flags of these workloads, and makes them open their ports.
 pub(crate) fn prepare(workloads: &[&dyn Workload], cluster: &mut Cluster) -> Outcome {
-    for node in 0..HOSTS {
-        cluster.extras[node].arguments.extend(workloads.iter().flat_map(|workload| workload.flags(node)));
+    for (node, extras) in cluster.extras.iter_mut().enumerate() {
+        extras.arguments.extend(workloads.iter().flat_map(|workload| workload.flags(node)));
     }
     for access in Access::ALL.into_iter().filter(|access| workloads.iter().any(|workload| workload.access() == *access))
     {

@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, OpenOptions};
-use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::io::{self, Seek as _, SeekFrom};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -22,6 +22,7 @@ use sha2::{Digest as _, Sha256};
 use crate::catalog::{MANIFEST, begun_of};
 use crate::manifest::hex;
 use crate::objects::Objects;
+use crate::verify::hash_up_to;
 use crate::{Backup, Catalog, Error, FileChecksum, Manifest, RetentionPolicy};
 
 /// The maximum size of one piece, the object that holds a byte range of a file.
@@ -50,7 +51,8 @@ impl VerifiedPrefix {
     /// Reads on up to the length in `sum`. `None` if the checksum differs.
     fn extend(mut self, mut file: &File, sum: &FileChecksum) -> io::Result<Option<Self>> {
         file.seek(SeekFrom::Start(self.length_bytes))?;
-        self.length_bytes += io::copy(&mut file.take(sum.length_bytes - self.length_bytes), &mut self.digest)?;
+        let length_bytes = sum.length_bytes - self.length_bytes;
+        self.length_bytes += hash_up_to(file, length_bytes, &mut self.digest, &mut |_| ())?;
         Ok((hex(&self.digest.clone().finalize()) == sum.sha256).then_some(self))
     }
 }

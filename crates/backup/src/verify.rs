@@ -1,7 +1,7 @@
 //! Reads all of a backup, and compares it with its manifest.
 
 use std::fs::File;
-use std::io::Read as _;
+use std::io::{self, Read as _};
 use std::path::Path;
 
 use sha2::{Digest as _, Sha256};
@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 use crate::manifest::{FileChecksum, hex};
 use crate::{Backup, Error, ShardCopy};
 
-const BLOCK_BYTES: usize = 1 << 20;
+const BLOCK_BYTES: u64 = 1 << 20;
 
 /// Reads every file of a backup up to its valid length, and verifies the checksums. `progress` is called with the
 /// number of bytes read so far.
@@ -27,18 +27,27 @@ pub fn verify(backup: &Backup, progress: &mut dyn FnMut(u64)) -> Result<(), Erro
     backup.manifest.shards.iter().try_for_each(|shard| check_shard(backup, shard))
 }
 
+/// Adds the next bytes of a file to `digest`. Returns their number, which is below `length_bytes` if the file ends.
+pub(crate) fn hash_up_to(
+    file: &File,
+    length_bytes: u64,
+    digest: &mut Sha256,
+    on_read: &mut dyn FnMut(u64),
+) -> io::Result<u64> {
+    let (mut rest, mut block) = (file.take(length_bytes), Vec::new());
+    while rest.by_ref().take(BLOCK_BYTES).read_to_end(&mut block)? > 0 {
+        digest.update(&block);
+        on_read(block.len() as u64);
+        block.clear();
+    }
+    Ok(length_bytes - rest.limit())
+}
+
 fn check_file(path: &Path, sum: &FileChecksum, on_read: &mut dyn FnMut(u64)) -> Result<(), Error> {
-    let mut file = File::open(path).map_err(Error::io(path))?;
-    let (mut left, mut digest, mut block) = (sum.length_bytes, Sha256::new(), vec![0; BLOCK_BYTES]);
-    while left > 0 {
-        let length = usize::try_from(left).unwrap_or(BLOCK_BYTES).min(BLOCK_BYTES);
-        let count = file.read(&mut block[..length]).map_err(Error::io(path))?;
-        if count == 0 {
-            return Err(Error::damaged(path, format!("the last {left} of its {} bytes are missing", sum.length_bytes)));
-        }
-        digest.update(&block[..count]);
-        left -= count as u64;
-        on_read(count as u64);
+    let (file, mut digest) = (File::open(path).map_err(Error::io(path))?, Sha256::new());
+    let left = sum.length_bytes - hash_up_to(&file, sum.length_bytes, &mut digest, on_read).map_err(Error::io(path))?;
+    if left > 0 {
+        return Err(Error::damaged(path, format!("the last {left} of its {} bytes are missing", sum.length_bytes)));
     }
     if hex(&digest.finalize()) == sum.sha256 {
         Ok(())

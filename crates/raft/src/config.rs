@@ -67,9 +67,7 @@ impl GroupConfig {
         }
     }
 
-    /// The ticks at which the replica checks its election timer: ten per shortest election timeout, so an election
-    /// starts at most one tick late. By default openraft would check five times per heartbeat interval, and each group
-    /// at different moments.
+    /// The ticks at which the replica checks whether its leader's lease has expired: ten per shortest election timeout.
     pub(crate) fn tick_schedule(&self) -> TickSchedule {
         TickSchedule { origin: self.ticks_from, period: Duration::from_millis(self.election_timeout_ms.0) / 10 }
     }
@@ -114,19 +112,20 @@ impl GroupConfig {
         self.lease_length() * 20
     }
 
-    /// Builds openraft's configuration. `may_elect` says whether this replica may ask for votes right from its start.
-    pub(crate) fn to_raft(&self, may_elect: bool) -> io::Result<Config> {
+    /// Builds openraft's configuration.
+    pub(crate) fn to_raft(&self) -> io::Result<Config> {
         let (min, max) = self.election_timeout_ms;
         let config = Config {
             cluster_name: self.group.to_string(),
             election_timeout_min: min,
             election_timeout_max: max,
-            // `group/timers.rs` sends the heartbeats, so the interval is only their timeout.
+            // `group/timers.rs` enables elections and sends the heartbeats, so the interval is only their timeout.
+            enable_tick: false,
             enable_heartbeat: false,
             heartbeat_interval: self.heartbeat_timeout_ms(),
-            enable_elect: may_elect,
+            enable_elect: false,
             enable_pre_vote: Some(true),
-            // Disabled, because a leader that resumed its term after a restart could answer reads with stale data.
+            // A leader that restarts must not ask for votes before its vote delay is over.
             enable_leader_restore: Some(false),
             removed_leader_step_down: StepDownPolicy::Never,
             quorum_loss_probe_interval: Some(2 * max),
@@ -139,7 +138,7 @@ impl GroupConfig {
             max_in_snapshot_log_to_keep: u64::MAX,
             purge_batch_size: 1024,
             replication_lag_threshold: 1000,
-            backoff: "20ms 50ms 100ms 200ms 500ms".to_owned(),
+            backoff: Some("20ms 50ms 100ms 200ms 500ms".to_owned()),
             ..Config::default()
         };
         config.validate().map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error.to_string()))

@@ -10,6 +10,7 @@ pub(crate) mod observer;
 pub(crate) mod progress;
 pub(crate) mod reads;
 mod retention;
+mod roles;
 mod stored;
 pub(crate) mod timers;
 mod transfer;
@@ -79,6 +80,8 @@ struct Inner {
     withholds_snapshot: Arc<AtomicBool>,
     /// Whether this replica may vote and be elected. False for some time after a restart.
     may_vote: watch::Receiver<bool>,
+    /// Whether this replica may ask for votes; see [`Group::stand_for_election`].
+    may_stand: watch::Sender<bool>,
     status: watch::Receiver<Status>,
     stopping: watch::Sender<bool>,
 }
@@ -125,16 +128,15 @@ impl Group {
         let (group, me) = (config.group, config.me.replica);
         let log = Log::open(store.clone(), group, config.tail_bytes_max).await?;
         let snapshots = Snapshots { store: store.clone(), group };
-        let owner_type = machine.owner_type();
-        let owners = Arc::new(Owners::new());
+        let (owner_type, owners) = (machine.owner_type(), Arc::new(Owners::new()));
         let progress = Arc::new(Progress::new(config.snapshot_log_bytes, config.long_log_bytes_max));
         let state = StateMachineAdapter::new(machine, log.clone(), snapshots.clone(), owners.clone(), progress.clone());
         let network = Network::new(transport.clone(), log.state().clone(), &config);
         let (commits, withholds_snapshot) = (network.commits.clone(), network.withholds_snapshot.clone());
         let voted = log.has_voted();
-        let raft_config = Arc::new(config.to_raft(!voted && config.catch_up_to.is_none())?);
+        let raft_config = Arc::new(config.to_raft()?);
         let log_state = log.state().clone();
-        let raft = Raft::build(me.0, raft_config, network, log, state).await.map_err(|fatal| not_opened(&fatal))?;
+        let raft = Raft::build(me.0, raft_config, network, log, state).await.map_err(|error| not_opened(&error))?;
         log_state.record_opened();
         let (may_vote, lease) = (watch::Sender::new(!voted), Arc::new(Lease::default()));
         let (status, status_seen) = watch::channel(Status::default());
@@ -164,6 +166,7 @@ impl Group {
             reads: Arc::default(),
             withholds_snapshot,
             may_vote: may_vote.subscribe(),
+            may_stand: watch::Sender::new(!voted && config.catch_up_to.is_none()),
             status: status_seen,
             stopping: watch::Sender::new(false),
             raft: raft.clone(),
@@ -242,7 +245,7 @@ impl Group {
     /// Allows this replica to ask for votes, now or as soon as it has caught up.
     async fn stand_for_election(self) {
         if self.caught_up().await {
-            self.inner.raft.runtime_config().elect(true);
+            self.inner.may_stand.send_replace(true);
         }
     }
 
@@ -361,7 +364,7 @@ impl Group {
 
     /// Makes these members the voters. They must already be learners or voters. Former voters stay as learners if
     /// `retain` is set, otherwise they leave. This replica must be one of the new voters: to remove a leader, transfer
-    /// its leadership first.
+    /// its leadership first. A change by one voter takes one entry; others go through joint consensus.
     ///
     /// # Errors
     /// See [`GroupError`]. After `Unknown`, or if leadership is lost, the group may remain in joint consensus
@@ -477,9 +480,9 @@ impl Group {
             RaftError::Fatal(fatal) => stopped(&fatal),
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => self.not_leader(),
             RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => GroupError::Unknown,
-            RaftError::APIError(ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_))) => {
-                GroupError::InProgress
-            }
+            RaftError::APIError(ClientWriteError::ChangeMembershipError(
+                ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
+            )) => GroupError::InProgress,
             RaftError::APIError(error) => GroupError::Refused(error.to_string()),
         }
     }

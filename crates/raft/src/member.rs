@@ -51,7 +51,7 @@ pub(crate) fn next_voters(membership: &Membership) -> BTreeSet<ReplicaId> {
 /// ```
 pub(crate) fn put_membership(out: &mut BytesMut, membership: &Membership) {
     let configs = membership.get_joint_config();
-    out.put_u8(u8::try_from(configs.len()).expect("a membership has at most two configs"));
+    out.put_u8(u8::try_from(configs.len()).expect("each change adds at most one set of voters"));
     for voters in configs {
         out.put_u16(u16::try_from(voters.len()).expect("voters are few"));
         voters.iter().for_each(|&id| out.put_u64(id));

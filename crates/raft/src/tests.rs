@@ -7,6 +7,7 @@ mod commits;
 mod elections;
 mod leases;
 mod membership;
+mod prefetch;
 mod proposals;
 mod slow_disks;
 mod snapshots;

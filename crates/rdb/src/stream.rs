@@ -501,7 +501,7 @@ impl StreamReader {
         }
         self.next = match owned {
             0 => Next::Consumer(group, left - 1),
-            owned => Next::Owned(group, Some(name).filter(|_| !is_nobody), owned, left - 1),
+            owned => Next::Owned(group, (!is_nobody).then_some(name), owned, left - 1),
         };
         self.maybe_end_group()
     }

@@ -128,7 +128,7 @@ async fn try_reconnecting(link: &Link, context: &Context) -> Infallible {
     /// Fewer failures in a row may come from a busy machine.
     const FAILURES_MIN: u32 = 3;
     if link.class != Class::Control || context.config.node().is_proxy_only() {
-        return std::future::pending().await;
+        std::future::pending::<()>().await;
     }
     let limits = &context.config.limits;
     let (mut failure_count, mut old_secret_count) = (0_u32, 0_u32);

@@ -29,7 +29,7 @@
 use std::net::IpAddr;
 use std::{fmt, io};
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use raft::NodeId;
 use rand::TryRng;
 use sha2::Sha256;

@@ -158,7 +158,8 @@ fn geometry_of(text: &[u8]) -> Result<Geometry, Cow<'static, str>> {
     if end.is_none_or(|end| end + 1 != body.len()) {
         return Err("the parentheses do not match".into());
     }
-    let geometry = Geometry::try_from(Wkt::<f64>::from_str(text)?).map_err(|why| why.to_string())?;
+    let geometry = Geometry::try_from(Wkt::<f64>::from_str(text).map_err(|why| why.to_string())?)
+        .map_err(|why| why.to_string())?;
     let is_usual = |at: Coord| at.x.abs() <= COORDINATE_MAX && at.y.abs() <= COORDINATE_MAX;
     match &geometry {
         _ if !geometry.coords_iter().all(is_usual) => Err("a coordinate is beyond 1e100".into()),

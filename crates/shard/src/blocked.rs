@@ -383,7 +383,7 @@ impl BlockedCommands {
         for_each_key(left, |key| {
             let next = self.waiting_on(left.database, key).next().map(|(id, _)| id);
             if let Some(id) = next {
-                ids.extend(Some(id).filter(|_| self.make_due(id)));
+                ids.extend(self.make_due(id).then_some(id));
             }
         });
         ids

@@ -79,10 +79,10 @@ impl Inner {
     /// affect the hash.
     fn mix(&mut self, bytes: &[u8]) {
         self.mix_word(bytes.len() as u64);
-        let mut words = bytes.chunks_exact(8);
-        words.by_ref().for_each(|word| self.mix_word(u64::from_le_bytes(word.try_into().expect("eight bytes"))));
+        let (words, rest) = bytes.as_chunks();
+        words.iter().for_each(|&word| self.mix_word(u64::from_le_bytes(word)));
         let mut last = [0; 8];
-        last[..words.remainder().len()].copy_from_slice(words.remainder());
+        last[..rest.len()].copy_from_slice(rest);
         self.mix_word(u64::from_le_bytes(last));
     }
 

@@ -2,7 +2,7 @@
 //! out the step.
 //!
 //! Learners are added first. When every desired voter is already a voter or has caught up, all voters are changed in
-//! one joint consensus change. Then undesired members are removed. So a new voter is added before the one that it
+//! one change. Then undesired members are removed. So a new voter is added before the one that it
 //! replaces is removed, and the number of voters is odd before and after the change.
 
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ pub struct Members {
 pub enum MemberStep {
     /// Add a learner.
     AddLearner(ReplicaId, NodeId),
-    /// Make these replicas the voters, in one joint consensus change. Former voters stay as learners.
+    /// Make these replicas the voters, in one change. Former voters stay as learners.
     ChangeVoters(BTreeSet<ReplicaId>),
     /// Remove these learners.
     RemoveLearners(BTreeSet<ReplicaId>),

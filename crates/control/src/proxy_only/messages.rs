@@ -114,8 +114,8 @@ impl Watch {
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut read = Reader::versioned(bytes, VERSION)?;
         let (cluster, seen) = (read.optional(Reader::group)?, read.optional(read_stamp)?);
-        Some(Self { cluster, seen, users_version: read.u64()?, modules_version: read.u64()? })
-            .filter(|_| read.is_at_end())
+        let message = Self { cluster, seen, users_version: read.u64()?, modules_version: read.u64()? };
+        read.is_at_end().then_some(message)
     }
 }
 

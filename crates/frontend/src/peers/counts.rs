@@ -118,7 +118,7 @@ async fn push(control: Arc<ControlPlane>, index: Arc<SubscriberIndex>, to: NodeI
             Ok(_) => {
                 confirm(Some(version));
                 // A member drops an empty copy, and so its version.
-                base = Some(version).filter(|_| !is_empty);
+                base = (!is_empty).then_some(version);
                 tokio::select! {
                     biased;
                     _ = changes.changed() => (),

@@ -17,7 +17,7 @@ impl FromIterator<u32> for Counts {
         let mut sums: Vec<u32> = std::iter::once(0).chain(counts).collect();
         let total = sums.iter().map(|&count| count as usize).sum();
         for at in 1..sums.len() {
-            let next = at + lowest_bit(at);
+            let next = at + at.isolate_lowest_one();
             if next < sums.len() {
                 sums[next] += sums[at];
             }
@@ -58,7 +58,7 @@ impl Counts {
         let mut at = position + 1;
         while at < self.sums.len() {
             change(&mut self.sums[at]);
-            at += lowest_bit(at);
+            at += at.isolate_lowest_one();
         }
     }
 
@@ -72,7 +72,7 @@ impl Counts {
         let (mut at, mut sum) = (position, 0);
         while at > 0 {
             sum += self.sums[at] as usize;
-            at -= lowest_bit(at);
+            at -= at.isolate_lowest_one();
         }
         sum
     }
@@ -94,10 +94,6 @@ impl Counts {
         }
         (at, left)
     }
-}
-
-fn lowest_bit(number: usize) -> usize {
-    number & number.wrapping_neg()
 }
 
 #[cfg(test)]

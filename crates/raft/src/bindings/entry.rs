@@ -13,7 +13,7 @@ use openraft::entry::{RaftEntry, RaftPayload};
 
 use crate::bindings::types::{CommittedLeaderId, Membership, RaftLogId, log_id, raft_log_id};
 use crate::log_store::StoredEntry;
-use crate::member::{Member, put_membership, read_membership};
+use crate::member::{put_membership, read_membership};
 use crate::protocol::codec::Reader;
 
 /// The first byte of a membership entry.
@@ -34,7 +34,7 @@ pub(crate) struct Body(pub(crate) Bytes);
 pub(crate) struct Entry {
     pub(crate) id: RaftLogId,
     pub(crate) body: Body,
-    /// The body is left out, and is still in the store; see `Log::try_get_log_entries`.
+    /// The body is left out, and is still in the store; see `Log::complete`.
     pub(crate) is_stub: bool,
 }
 
@@ -101,8 +101,7 @@ impl Body {
 
 impl RaftPayload for Body {
     type D = Self;
-    type NodeId = u64;
-    type Node = Member;
+    type Membership = Membership;
 
     fn blank() -> Self {
         Self(Bytes::new())
@@ -134,10 +133,6 @@ impl RaftEntry for Entry {
 
     fn log_id_parts(&self) -> (&CommittedLeaderId, u64) {
         (&self.id.leader_id, self.id.index)
-    }
-
-    fn set_log_id(&mut self, id: RaftLogId) {
-        self.id = id;
     }
 
     fn get_membership(&self) -> Option<Membership> {

@@ -15,7 +15,9 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+use std::vec;
 
+use futures_util::TryStreamExt;
 use futures_util::stream::{self, Stream};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState as RaftLogState, RaftLogReader};
@@ -38,6 +40,10 @@ pub const COMMITTED_ENTRIES_LOST: &str =
 const READ_BYTES_MAX: usize = 1 << 20;
 /// While the group opens, longer entries are read as stubs.
 const OPENING_ENTRY_BYTES_MAX: usize = 128 << 10;
+/// openraft reads 1024 entries ahead of apply, whatever their size. Longer ones are read as stubs.
+const PREFETCHED_ENTRY_BYTES_MAX: usize = 16 << 10;
+/// It reads more entries if they are committed at once. Beyond this many bytes, all are read as stubs.
+const PREFETCHED_BYTES_MAX: usize = 16 << 20;
 /// The pause between two reads of a damaged entry.
 const DAMAGE_PAUSE: Duration = Duration::from_millis(200);
 
@@ -368,11 +374,15 @@ impl Log {
         self.store.submit(self.group, change, Box::new(done));
     }
 
-    /// Returns the whole entry for a stub.
-    pub(crate) async fn complete(&self, stub: &Entry) -> io::Result<Entry> {
+    /// Returns the whole entry for a stub. `ahead` keeps the entries that follow it, for the next call.
+    pub(crate) async fn complete(&self, stub: &Entry, ahead: &mut vec::IntoIter<Entry>) -> io::Result<Entry> {
+        if let Some(entry) = ahead.find(|entry| entry.id == stub.id) {
+            return Ok(entry);
+        }
         let index = stub.id.index();
-        let found = self.read(index, index + 1, READ_BYTES_MAX).await?.pop();
-        found.filter(|entry| entry.id == stub.id).ok_or_else(|| damaged(self.group, "an entry is missing"))
+        let end = self.state.committed().map_or(0, |committed| committed.index).max(index) + 1;
+        *ahead = self.read(index, end, READ_BYTES_MAX).await?.into_iter();
+        ahead.next().filter(|entry| entry.id == stub.id).ok_or_else(|| damaged(self.group, "an entry is missing"))
     }
 
     /// Reads the entries `from..to`, at most `bytes_max` but at least one if there is one.
@@ -459,13 +469,14 @@ impl RaftLogReader<Types> for Log {
         }
     }
 
+    /// Reads entries for apply. openraft collects the whole stream, so most of the bytes stay in the store.
     async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = io::Result<Entry>> + Send
     where
         R: RangeBounds<u64> + Clone + Debug + Send,
     {
         let (from, to) = bounds(&range, self.state.last());
         let start = (self.clone(), from, to, Vec::new().into_iter());
-        stream::unfold(start, |(log, mut from, to, mut ready)| async move {
+        let entries = stream::unfold(start, |(log, mut from, to, mut ready)| async move {
             if let Some(entry) = ready.next() {
                 return Some((Ok(entry), (log, from, to, ready)));
             }
@@ -481,6 +492,13 @@ impl RaftLogReader<Types> for Log {
                 }
                 Err(error) => Some((Err(error), (log, to, to, ready))),
             }
+        });
+        let mut kept_bytes = 0;
+        entries.map_ok(move |entry| {
+            let entry =
+                entry.stub_if_longer(if kept_bytes < PREFETCHED_BYTES_MAX { PREFETCHED_ENTRY_BYTES_MAX } else { 0 });
+            kept_bytes += entry.body.0.len();
+            entry
         })
     }
 }

@@ -155,6 +155,14 @@ impl openraft::Instant for LocalInstant {
         let real = time::Instant::now();
         Self(LOCAL.try_with(|local| local.to_local(real)).unwrap_or(real))
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_add(duration).map(Self)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_sub(duration).map(Self)
+    }
 }
 
 impl Add<Duration> for LocalInstant {

@@ -7,6 +7,7 @@
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use std::vec;
 
 use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::entry::RaftEntry;
@@ -14,6 +15,7 @@ use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapsh
 use openraft::{Instant, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 
+use crate::bindings::entry::Entry;
 use crate::bindings::log::Log;
 use crate::bindings::responder::{DynOwner, Owners};
 use crate::bindings::runtime::LocalInstant;
@@ -33,7 +35,7 @@ const APPLY_BYTES_MAX: usize = 1 << 20;
 /// How often a long replay logs its progress.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 
-type RaftSnapshot = Snapshot<CommittedLeaderId, u64, crate::member::Member, SnapshotData>;
+type RaftSnapshot = Snapshot<CommittedLeaderId, Membership, SnapshotData>;
 
 /// Adapts a [`crate::StateMachine`] to openraft's state machine trait.
 pub(crate) struct StateMachineAdapter {
@@ -106,7 +108,7 @@ struct Batch {
 
 impl StateMachineAdapter {
     /// Waits for the next entry, and batches it with the following entries that are ready.
-    async fn next_batch<S>(&self, entries: &mut S) -> io::Result<Option<Batch>>
+    async fn next_batch<S>(&self, entries: &mut S, ahead: &mut vec::IntoIter<Entry>) -> io::Result<Option<Batch>>
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
@@ -117,7 +119,7 @@ impl StateMachineAdapter {
         loop {
             let (mut entry, responder) = next;
             if entry.is_stub {
-                entry = Box::pin(self.log.complete(&entry)).await?;
+                entry = Box::pin(self.log.complete(&entry, ahead)).await?;
             }
             batch.responders.extend(responder);
             batch.last = entry.id;
@@ -151,8 +153,8 @@ impl RaftStateMachine<Types> for StateMachineAdapter {
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
-        let mut entries = entries.fuse();
-        while let Some(batch) = self.next_batch(&mut entries).await? {
+        let (mut entries, mut ahead) = (entries.fuse(), vec::IntoIter::default());
+        while let Some(batch) = self.next_batch(&mut entries, &mut ahead).await? {
             let begun = LocalInstant::now();
             self.maybe_report_replay(batch.entries[0].id.index, begun);
             self.machine.get_mut().apply(batch.entries).await;

@@ -2,9 +2,9 @@
 //!
 //! This is standard Raft with one leader per term, so that a log id is (term, index), as in [`LogId`].
 
-use openraft::RaftTypeConfig;
 use openraft::impls::{BoxedErrorSource, InlineBatch};
 use openraft::vote::leader_id_std;
+use openraft::{ChangeMembers, RaftTypeConfig};
 
 use crate::bindings::entry::{Body, Entry};
 use crate::bindings::responder::ProposalResponder;
@@ -21,8 +21,8 @@ pub(crate) type LeaderId = leader_id_std::LeaderId<u64, u64>;
 pub(crate) type RaftLogId = openraft::LogId<CommittedLeaderId>;
 pub(crate) type RaftVote = openraft::Vote<LeaderId>;
 pub(crate) type Membership = openraft::Membership<u64, Member>;
-pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, u64, Member>;
-pub(crate) type RaftSnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, u64, Member>;
+pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
+pub(crate) type RaftSnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Membership>;
 
 impl RaftTypeConfig for Types {
     type D = Body;
@@ -32,6 +32,8 @@ impl RaftTypeConfig for Types {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = RaftVote;
+    type Membership = Membership;
+    type MembershipEdit = ChangeMembers<u64, Member>;
     type Payload = Body;
     type Entry = Entry;
     type AsyncRuntime = SeededRuntime;

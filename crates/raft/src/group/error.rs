@@ -2,7 +2,8 @@
 
 use std::io;
 
-use openraft::errors::Fatal;
+use openraft::ConfigError;
+use openraft::errors::{Fatal, RaftError};
 
 use crate::bindings::types::Types;
 use crate::member::Member;
@@ -40,8 +41,11 @@ pub(super) fn stopped(fatal: &Fatal<Types>) -> GroupError {
     GroupError::Stopped(describe_fatal(fatal))
 }
 
-pub(super) fn not_opened(fatal: &Fatal<Types>) -> io::Error {
-    io::Error::other(describe_fatal(fatal))
+pub(super) fn not_opened(error: &RaftError<Types, ConfigError>) -> io::Error {
+    match error {
+        RaftError::Fatal(fatal) => io::Error::other(describe_fatal(fatal)),
+        RaftError::APIError(invalid) => io::Error::new(io::ErrorKind::InvalidInput, invalid.to_string()),
+    }
 }
 
 /// The text of the error that has stopped a group. openraft puts debug output in front of the errors of our storage,

@@ -21,6 +21,7 @@ use crate::config::GroupConfig;
 use crate::erased::{DynClock, DynLogStore};
 use crate::group::progress::Progress;
 use crate::group::retention::Retention;
+use crate::group::roles::RoleWatch;
 use crate::ids::{LogId, ReplicaId};
 use crate::lease::Lease;
 use crate::log_store::LogStore as _;
@@ -110,7 +111,7 @@ impl ClockPair {
 impl Observer {
     /// Runs until openraft stops.
     pub(crate) async fn run(mut self) {
-        let mut server = self.server.raft.server_metrics();
+        let mut role = RoleWatch::new(self.server.raft.server_metrics());
         loop {
             let is_busy = self.observe().await;
             let next_check = match (self.status.borrow().leads(), is_busy) {
@@ -121,7 +122,7 @@ impl Observer {
             };
             let alive = tokio::select! {
                 biased;
-                changed = server.changed() => changed.is_ok(),
+                is_alive = role.changed() => is_alive,
                 () = self.progress.changed.notified() => true,
                 () = next_check => true,
             };
@@ -195,7 +196,7 @@ impl Observer {
                 ServerState::Learner | ServerState::Shutdown => Role::Learner,
             },
             term: unsaved_vote.unwrap_or(server.vote).leader_id.term,
-            leader: leader.and_then(|leader| membership.get_node(&leader)).cloned(),
+            leader: leader.and_then(|leader| server.membership_config.get_node(&leader).cloned()),
             next_voters: next_voters(membership),
             membership_index: server.membership_config.log_id().as_ref().map_or(0, |id| id.index),
             membership_term: server.membership_config.log_id().as_ref().map_or(0, |id| id.leader_id.term),

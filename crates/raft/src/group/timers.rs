@@ -1,8 +1,8 @@
 //! The heartbeat timer and the election timer of a replica.
 //!
-//! openraft checks both on every tick, and an election needs fine ticks. On an idle node those ticks would be most of
-//! the work. So this task sends the leader's heartbeats itself, and enables the ticks only while an election can be due:
-//! when the lease that this replica has granted to its leader has expired, or a leader transfer has ended it.
+//! openraft's own timers would wake an idle node at another moment for each group. So this task sends the leader's
+//! heartbeats itself, and enables elections only while one can be due: when the lease that this replica has granted to
+//! its leader has expired, or a leader transfer has ended it. Nothing else enables them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use tokio::time;
 
 use super::Group;
+use super::roles::RoleWatch;
 use crate::bindings::runtime::{LocalInstant, SeededRuntime};
 use crate::bindings::types::RaftVote;
 
@@ -76,14 +77,17 @@ impl Group {
     /// Runs the timers until openraft stops.
     pub(super) async fn run_timers(self) {
         let (raft, contact) = (&self.inner.raft, &self.inner.server.contact);
-        let mut server = raft.server_metrics();
+        let (mut role, mut may_stand) = (RoleWatch::new(raft.server_metrics()), self.inner.may_stand.subscribe());
+        let mut did_elect = false;
         loop {
-            let (leads, has_peers) = {
-                let server = server.borrow_and_update();
-                (server.state.is_leader(), server.membership_config.nodes().nth(1).is_some())
-            };
+            let (leads, has_peers) =
+                (role.seen().state.is_leader(), role.seen().membership_config.nodes().nth(1).is_some());
             let lease_end = contact.lease_end(self.inner.config.lease_length());
-            raft.runtime_config().tick(!leads && lease_end.is_none() && !self.yields_election());
+            let elects = *may_stand.borrow_and_update() && !leads && lease_end.is_none() && !self.yields_election();
+            // Each call wakes openraft.
+            if std::mem::replace(&mut did_elect, elects) != elects {
+                raft.runtime_config().elect(elects);
+            }
             let next_check = async {
                 match lease_end {
                     _ if leads && has_peers => self.heartbeat().await,
@@ -94,7 +98,8 @@ impl Group {
             };
             tokio::select! {
                 biased;
-                changed = server.changed() => if changed.is_err() { return },
+                is_alive = role.changed() => if !is_alive { return },
+                _ = may_stand.changed() => (),
                 () = contact.transfer.notified() => (),
                 () = next_check => (),
             }

@@ -7,11 +7,10 @@
 //! notice back until the next entry, for at most [`NOTICE_DELAY`]. It also waits until earlier requests are answered. A
 //! notice is sent at once if a client needs it (commits.rs).
 //!
-//! Invariant: an answer proves only that its own request arrived. But openraft applies an answer to every request that
-//! ends at or before the same log id. A notice that follows an append ends at the same log id. So openraft would take
-//! the answer to the append as an answer to the notice too, and extend the lease, although the notice may never have
-//! arrived. This module therefore drops the answer to the append, and returns only the answer to the notice, which
-//! confirms the same entries.
+//! Invariant: an answer proves only that its own request arrived. But openraft matches answers and requests by their
+//! last log id, and a notice that follows an append ends at the same one. So that no lease can rest on a notice that has
+//! never arrived, this module drops the answer to the append, and returns only the answer to the notice, which confirms
+//! the same entries.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -23,7 +22,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesOrdered, Stream, StreamExt};
 use openraft::AsyncRuntime;
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tokio::time::{Instant, Sleep};
 
 use crate::bindings::log::LogState;
@@ -39,7 +38,7 @@ const IN_FLIGHT_MAX: usize = 16;
 const NOTICE_DELAY: Duration = Duration::from_millis(10);
 
 /// The result of one request, in the form that openraft expects.
-pub(crate) type Answer = Result<StreamAppendResult<Types>, RPCError<Types>>;
+pub(crate) type Answer = Result<AppendResult<Types>, RPCError<Types>>;
 
 /// A stream that sends the append requests of `input` to one follower, and yields their answers in order. It ends after
 /// the first answer that is not a success; openraft then starts another stream at the follower's real position.
@@ -78,7 +77,7 @@ where
         while !self.ended && self.lasts.len() < IN_FLIGHT_MAX {
             match self.requests.poll_next(context, self.lasts.is_empty()) {
                 Poll::Ready(Some(request)) => {
-                    self.lasts.push_back(last(&request));
+                    self.lasts.push_back(request.last_log_id());
                     self.sending.push_back((self.send)(&request));
                 }
                 Poll::Ready(None) => self.ended = true,
@@ -151,7 +150,7 @@ where
         let next = self.input.poll_next_unpin(context);
         self.is_waiting = next.is_pending();
         if let Poll::Ready(Some(request)) = &next {
-            self.sent = last(request);
+            self.sent = request.last_log_id();
             self.sent_commit = request.leader_commit.map_or(0, |commit| commit.index());
         }
         next
@@ -169,11 +168,6 @@ where
         // While a request is in flight, the timer need not be polled: the answer wakes this task.
         idle && delay.as_mut().poll(context).is_ready()
     }
-}
-
-/// The last log id that the follower has after accepting the request.
-fn last(request: &AppendEntriesRequest<Types>) -> Option<RaftLogId> {
-    request.entries.last().map(|entry| entry.id).or(request.prev_log_id)
 }
 
 #[cfg(test)]

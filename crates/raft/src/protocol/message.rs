@@ -20,7 +20,7 @@
 //! message, large ones never.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderError};
 use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse};
 
 use crate::bindings::entry::Entry;
@@ -163,29 +163,36 @@ pub(crate) fn read_append(mut reader: Reader) -> Option<AppendEntriesRequest<Typ
     Some(AppendEntriesRequest { vote, prev_log_id: previous.map(raft_log_id), entries, leader_commit })
 }
 
-pub(crate) fn encode_append_answer(answer: &AppendEntriesResponse<Types>) -> Bytes {
+/// A follower's answer to an append. The leader knows the log ids from its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AppendAnswer {
+    /// The follower has accepted all entries.
+    Accepted,
+    /// Its log lacks the previous log id.
+    Conflict,
+    /// It has voted in a later term.
+    HigherVote(RaftVote),
+}
+
+pub(crate) fn encode_append_answer(answer: AppendAnswer) -> Bytes {
     let mut out = done(1 + 17);
+    // No release sends 1, which stands for a part of the entries.
     match answer {
-        AppendEntriesResponse::Success => out.put_u8(0),
-        AppendEntriesResponse::PartialSuccess(upto) => {
-            out.put_u8(1);
-            put_log_id(&mut out, upto.as_ref());
-        }
-        AppendEntriesResponse::Conflict => out.put_u8(2),
-        AppendEntriesResponse::HigherVote(vote) => {
+        AppendAnswer::Accepted => out.put_u8(0),
+        AppendAnswer::Conflict => out.put_u8(2),
+        AppendAnswer::HigherVote(vote) => {
             out.put_u8(3);
-            put_vote(&mut out, vote);
+            put_vote(&mut out, &vote);
         }
     }
     out.freeze()
 }
 
-pub(crate) fn read_append_answer(mut reader: Reader) -> Option<AppendEntriesResponse<Types>> {
+pub(crate) fn read_append_answer(mut reader: Reader) -> Option<AppendAnswer> {
     let answer = match reader.u8()? {
-        0 => AppendEntriesResponse::Success,
-        1 => AppendEntriesResponse::PartialSuccess(reader.log_id()?.map(raft_log_id)),
-        2 => AppendEntriesResponse::Conflict,
-        3 => AppendEntriesResponse::HigherVote(reader.vote()?),
+        0 => AppendAnswer::Accepted,
+        2 => AppendAnswer::Conflict,
+        3 => AppendAnswer::HigherVote(reader.vote()?),
         _ => return None,
     };
     reader.end()?;
@@ -196,13 +203,18 @@ pub(crate) fn encode_vote(route: &Route, kind: MessageKind, request: &VoteReques
     let mut out = header(kind, route, 17 + 17 + 1);
     put_vote(&mut out, &request.vote);
     put_log_id(&mut out, request.last_log_id.as_ref());
-    out.put_u8(u8::from(request.leadership_transfer));
+    out.put_u8(u8::from(request.leadership_transfer_from.is_some()));
     out.freeze()
 }
 
-pub(crate) fn read_vote(mut reader: Reader) -> Option<VoteRequest<Types>> {
-    let mut request = VoteRequest::new(reader.vote()?, reader.log_id()?.map(raft_log_id));
-    request.leadership_transfer = reader.bool()?;
+/// Decodes a request for a vote, for a replica whose own vote is `own`.
+///
+/// The target of a leader transfer asks in the term after that of the leader that has chosen it, and a term has one
+/// leader. So the flag of a transfer ends only the lease of that leader, and not that of a later one.
+pub(crate) fn read_vote(mut reader: Reader, own: RaftVote) -> Option<VoteRequest<Types>> {
+    let mut request = VoteRequest::<Types>::new(reader.vote()?, reader.log_id()?.map(raft_log_id));
+    let follows_own_term = request.vote.leader_id.term.checked_sub(1) == Some(own.leader_id.term);
+    request.leadership_transfer_from = (reader.bool()? && follows_own_term).then_some(own);
     reader.end()?;
     Some(request)
 }

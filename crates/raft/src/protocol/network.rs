@@ -17,14 +17,14 @@ use futures_util::stream::{BoxStream, Stream, StreamExt};
 use openraft::RaftNetworkFactory;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse};
 use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse};
 use openraft::storage::Snapshot;
 
 use crate::bindings::log::LogState;
 use crate::bindings::runtime;
 use crate::bindings::snapshot::SnapshotData;
-use crate::bindings::types::{CommittedLeaderId, RaftVote, Types};
+use crate::bindings::types::{CommittedLeaderId, Membership, RaftVote, Types};
 use crate::config::GroupConfig;
 use crate::erased::DynTransport;
 use crate::ids::{GroupId, ReplicaId};
@@ -33,7 +33,7 @@ use crate::member::Member;
 use crate::protocol::appends::Appends;
 use crate::protocol::codec::Reader;
 use crate::protocol::commits::{Commits, FollowerCommit, committed_by};
-use crate::protocol::message::{self, MessageKind, Route, Status};
+use crate::protocol::message::{self, AppendAnswer, MessageKind, Route, Status};
 use crate::transport::{Class, PeerAddress, Pieces, Transport, TransportError};
 
 /// The most bytes of a snapshot in one message.
@@ -53,6 +53,8 @@ pub(crate) struct Network {
     timeout: Duration,
     /// The timeout of an answer to an append, which includes the time for the peer's disk write.
     disk_timeout: Duration,
+    /// The timeout of a heartbeat. openraft sends the peer no other one meanwhile.
+    heartbeat_timeout: Duration,
 }
 
 /// Sends the messages of one group to one peer.
@@ -65,7 +67,7 @@ pub(crate) struct Client {
     route: Route,
     append_class: Class,
     timeout: Duration,
-    disk_timeout: Duration,
+    append_timeout: Duration,
     /// The total size of all unanswered appends. It extends the timeout of a new append, which is answered only after
     /// them.
     unanswered_bytes: Arc<AtomicUsize>,
@@ -96,6 +98,7 @@ impl Network {
             me,
             timeout,
             disk_timeout,
+            heartbeat_timeout: config.heartbeat_timeout(),
         }
     }
 
@@ -109,7 +112,7 @@ impl Network {
             route: Route { group: self.group, to: ReplicaId(target), from: self.me },
             append_class,
             timeout: self.timeout,
-            disk_timeout: self.disk_timeout,
+            append_timeout: if append_class == Class::Log { self.disk_timeout } else { self.heartbeat_timeout },
             unanswered_bytes: Arc::default(),
         }
     }
@@ -184,15 +187,14 @@ impl Client {
     fn expect_append(&self, bytes: usize) -> (UnansweredAppend, Duration) {
         let before = self.unanswered_bytes.fetch_add(bytes, Ordering::Relaxed);
         let unanswered = UnansweredAppend { bytes, all: self.unanswered_bytes.clone() };
-        (unanswered, self.disk_timeout.saturating_add(extra_timeout(before + bytes)))
+        (unanswered, self.append_timeout.saturating_add(extra_timeout(before + bytes)))
     }
 
     fn append(
         &self,
         request: &AppendEntriesRequest<Types>,
-    ) -> impl Future<Output = Result<StreamAppendResult<Types>, Error>> + Send + use<> {
-        let previous = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.id).or(previous);
+    ) -> impl Future<Output = Result<AppendResult<Types>, Error>> + Send + use<> {
+        let (previous, last) = (request.prev_log_id, request.last_log_id());
         let (commit, committed) = (self.commit.clone(), committed_by(request));
         let next_index = previous.map_or(0, |previous| previous.index + 1);
         let lacks_entries =
@@ -205,14 +207,16 @@ impl Client {
             if lacks_entries {
                 return Err(unreachable("the entries that the peer needs are damaged here"));
             }
-            let answer: AppendEntriesResponse<Types> = message::read_append_answer(answer.await?).ok_or_else(unread)?;
-            if previous.is_none() && matches!(answer, AppendEntriesResponse::Conflict) {
-                return Err(unread());
-            }
-            if matches!(answer, AppendEntriesResponse::Success) {
-                commit.record_known(committed);
-            }
-            Ok(answer.into_stream_result(previous, last))
+            Ok(match message::read_append_answer(answer.await?).ok_or_else(unread)? {
+                AppendAnswer::Accepted => {
+                    commit.record_known(committed);
+                    Ok(last)
+                }
+                AppendAnswer::Conflict => {
+                    Err(AppendError::Conflict { log_id: previous.ok_or_else(unread)?, hint: None })
+                }
+                AppendAnswer::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+            })
         }
     }
 }
@@ -222,7 +226,7 @@ impl NetStreamAppend<Types> for Client {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, Error>>, Error>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, Error>>, Error>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
@@ -274,7 +278,7 @@ impl NetSnapshot<Types> for Client {
     async fn full_snapshot(
         &mut self,
         vote: RaftVote,
-        snapshot: Snapshot<CommittedLeaderId, u64, Member, SnapshotData>,
+        snapshot: Snapshot<CommittedLeaderId, Membership, SnapshotData>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {

@@ -25,7 +25,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::AppendError;
 use openraft::storage::Snapshot;
 use openraft::{AsyncRuntime, OptionalSend, Raft};
 use tokio::sync::{Mutex, watch};
@@ -42,7 +42,7 @@ use crate::log_store::SnapshotMeta;
 use crate::member::decode_stored;
 use crate::protocol::codec::Reader;
 use crate::protocol::commits::{Commits, committed_by};
-use crate::protocol::message::{self, MessageKind, Status};
+use crate::protocol::message::{self, AppendAnswer, MessageKind, Status};
 use crate::transport::Class;
 
 type Answer = Pin<Box<dyn Future<Output = Bytes> + Send>>;
@@ -143,10 +143,13 @@ impl Server {
         let leader = (class == Class::Control && request.entries.is_empty()).then_some(request.vote);
         let (server, committed) = (self.clone(), committed_by(&request));
         let appended = async move {
-            match server.raft.append_entries(request).await {
-                Ok(answer) => server.answer_append(&answer, committed),
-                Err(_) => message::encode_status(Status::Retry),
-            }
+            let answer = match server.raft.append_entries(request).await {
+                Ok(Ok(_)) => AppendAnswer::Accepted,
+                Ok(Err(AppendError::Conflict { .. })) => AppendAnswer::Conflict,
+                Ok(Err(AppendError::HigherVote(vote))) => AppendAnswer::HigherVote(vote),
+                Err(_) => return message::encode_status(Status::Retry),
+            };
+            server.answer_append(answer, committed)
         };
         let appended = started(appended);
         match leader {
@@ -170,14 +173,14 @@ impl Server {
         // openraft handles its queue in order, so it has handled the heartbeat before it runs this closure.
         let follows = self.raft.with_raft_state(move |state| *state.vote_ref() == vote).await;
         if follows.unwrap_or(false) && self.log.has_saved(&vote) {
-            return self.answer_append(&AppendEntriesResponse::Success, committed);
+            return self.answer_append(AppendAnswer::Accepted, committed);
         }
         appended.await
     }
 
     /// Encodes the answer to an append that commits the log up to `committed`.
-    fn answer_append(&self, answer: &AppendEntriesResponse<Types>, committed: u64) -> Bytes {
-        if matches!(answer, AppendEntriesResponse::Success) {
+    fn answer_append(&self, answer: AppendAnswer, committed: u64) -> Bytes {
+        if answer == AppendAnswer::Accepted {
             // Store the commit index BEFORE the leader gets the answer. After that WAIT counts this replica, so reads
             // here must wait until that index is applied.
             self.commits.accepted.fetch_max(committed, Ordering::AcqRel);
@@ -210,7 +213,8 @@ impl Server {
     }
 
     fn vote(&self, kind: MessageKind, body: Reader) -> Answer {
-        let Some(request) = message::read_vote(body) else { return answer(Status::Gone) };
+        let own = self.raft.server_metrics().borrow_watched().vote;
+        let Some(request) = message::read_vote(body, own) else { return answer(Status::Gone) };
         // RAFT: a voter that has restarted does not know whether it granted a lease, so it does not vote for the length
         // of a lease.
         if !*self.may_vote.borrow() {

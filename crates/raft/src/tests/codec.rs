@@ -77,11 +77,23 @@ fn a_snapshots_membership_survives() {
 #[test]
 fn votes_survive() {
     let mut request = VoteRequest::<Types>::new(RaftVote::new(8, 3), None);
-    request.leadership_transfer = true;
+    let leader = RaftVote::new_committed(7, 1);
+    request.leadership_transfer_from = Some(leader);
     let bytes = message::encode_vote(&ROUTE, MessageKind::PreVote, &request);
     let (kind, _, body) = message::read_header(bytes).unwrap();
     assert_eq!(kind, MessageKind::PreVote);
-    assert_eq!(message::read_vote(body), Some(request));
+    assert_eq!(message::read_vote(body, leader), Some(request));
+}
+
+#[test]
+fn a_transfer_ends_only_the_lease_of_the_leader_that_began_it() {
+    let mut request = VoteRequest::<Types>::new(RaftVote::new(8, 3), None);
+    request.leadership_transfer_from = Some(RaftVote::new_committed(7, 1));
+    for other_term in [6, 8, 9] {
+        let (_, _, body) = message::read_header(message::encode_vote(&ROUTE, MessageKind::Vote, &request)).unwrap();
+        let read = message::read_vote(body, RaftVote::new_committed(other_term, 2)).unwrap();
+        assert_eq!(read.leadership_transfer_from, None);
+    }
 }
 
 /// Every shortened message and every message with one changed byte is decoded or rejected, without a panic.

@@ -254,11 +254,12 @@ fn a_transfer_that_fails_halfway_ends_in_an_election() {
 #[test]
 fn a_leader_that_a_change_leaves_out_cannot_finish_it() {
     simulate(async {
-        let mut cluster = Cluster::formed(3, 39).await;
+        let mut cluster = Cluster::formed(5, 39).await;
         let (leader, heir) = (cluster.leader().await, cluster.follower().await);
-        let other = (0..3).find(|&number| number != leader && number != heir).unwrap();
+        let other = (0..5).find(|&number| number != leader && number != heir).unwrap();
         let id = cluster.write().await;
         cluster.replicated(id).await;
+        // A change takes two steps only if an old and a new majority can be disjoint.
         let stays: BTreeSet<_> = [leader, other].into_iter().map(|number| cluster.replica_id(number)).collect();
         // Committing the joint membership needs both voters that stay. One of them syncs nothing while the first leader
         // leads.
@@ -281,7 +282,7 @@ fn a_leader_that_a_change_leaves_out_cannot_finish_it() {
         cluster.wait_for("one set of voters", |cluster| !cluster.status(leader).is_joint()).await;
         let status = cluster.status(leader);
         assert_eq!(status.voters.keys().copied().collect::<BTreeSet<_>>(), stays);
-        assert_eq!(status.learners.keys().copied().collect::<Vec<_>>(), [to]);
+        assert!(status.learners.len() == 3 && status.learners.contains_key(&to));
     });
 }
 

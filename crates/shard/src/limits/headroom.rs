@@ -168,7 +168,7 @@ impl Headroom {
             return;
         }
         let shrink = |capacity_bytes| Some(remainder(capacity_bytes, bytes));
-        _ = self.follower_capacity_bytes.fetch_update(Relaxed, Relaxed, shrink);
+        _ = self.follower_capacity_bytes.try_update(Relaxed, Relaxed, shrink);
         self.node.record_other_growth(bytes);
     }
 
@@ -282,7 +282,7 @@ impl Headroom {
     /// Only a shard's own reservations count against its share, so the commands behind a slow one delay no other shard.
     fn reserve_within(&self, bytes: u64, shard_bytes_max: u64, node_bytes_max: u64) -> bool {
         let reserve = |sum: &AtomicU64, max: u64| {
-            sum.fetch_update(Relaxed, Relaxed, |sum| sum.checked_add(bytes).filter(|sum| *sum <= max)).is_ok()
+            sum.try_update(Relaxed, Relaxed, |sum| sum.checked_add(bytes).filter(|sum| *sum <= max)).is_ok()
         };
         if !reserve(&self.reserved_bytes, shard_bytes_max) {
             return false;

@@ -179,7 +179,7 @@ impl MemoryGauge {
         let fits =
             |total: &u64| *total <= total_max && self.admits_more(total.saturating_add(claimed)) == Admission::Yes;
         let add = |reserved: u64| reserved.checked_add(bytes).filter(fits);
-        self.reserved_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
+        self.reserved_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
     }
 
     /// How much free memory a command of this length waits for.

@@ -305,7 +305,7 @@ impl Shard {
                     due.extend(blocked.successors(&command));
                     told.extend(command.reply_when_unblocked(reason).map(|reply| (command.route, reply)));
                 } else if blocked.leads() {
-                    due.extend(Some(id).filter(|_| blocked.make_due(id)));
+                    due.extend(blocked.make_due(id).then_some(id));
                 } else if self.role.in_cluster {
                     // The command stays at its old position until its client is redirected.
                 } else if let Some(command) = blocked.remove(id) {

@@ -149,7 +149,7 @@ impl Spiller {
         residency.node.fit_to(memory);
         let Some(spill) = residency.node.spill().filter(|_| residency.node.limit_bytes() > 0) else { return };
         // First the key that is being read, which may be a queue of any length.
-        let unfinished_bytes = reader.spill_unfinished(Some(&*spill.store).filter(|_| residency.node.is_over()));
+        let unfinished_bytes = reader.spill_unfinished(residency.node.is_over().then_some(&*spill.store));
         let Some(keyspace) = reader.keyspace_mut() else { return };
         keyspace.begin_tiering();
         residency.node.flush();

@@ -225,8 +225,10 @@ impl Run {
         for (host, probe) in invariants::known(probes) {
             let meta = std::iter::once((probe.cluster, &probe.meta));
             let groups = meta.chain(probe.replicas.iter().map(|replica| (replica.group, &replica.status)));
-            let joint = groups.filter(|(_, status)| status.leads() && status.is_joint());
-            let news = joint.filter(|(group, status)| self.undercut.insert((*group, status.membership_index))).count();
+            let changing =
+                groups.filter(|(_, status)| status.leads() && (status.is_joint() || !status.is_membership_committed));
+            let news =
+                changing.filter(|(group, status)| self.undercut.insert((*group, status.membership_index))).count();
             if news > 0 {
                 self.inject(HostFault::PowerCut(host, ms));
             }

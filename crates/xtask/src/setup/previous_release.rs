@@ -1,7 +1,7 @@
 //! Builds the server of Cairn's previous release from its commit, for the tests of upgrades.
 //!
-//! Only that release's own crates are compiled. It gets today's lock file and profile, so it shares the libraries that
-//! the tests have built.
+//! It keeps its own lock file, so that the tests also mix two versions of openraft. It gets today's profile, which
+//! builds sooner.
 
 use std::fs;
 use std::io;
@@ -36,14 +36,13 @@ pub(crate) fn build(tree: &Tree) -> Outcome {
     fs::create_dir_all(&source).map_err(failed)?;
     expect_success(git(tree).args(["archive", "--output"]).arg(&archive).arg(COMMIT))?;
     expect_success(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&source))?;
-    share_libraries(tree.root(), &source).map_err(failed)?;
-    // In the build of a test, libraries have the same features as in today's tests.
-    let mut build = tree.cargo(["test", "--workspace", "--test", "main", "--no-run", "--manifest-path"]);
-    build.arg(source.join("Cargo.toml")).env("CARGO_INCREMENTAL", "0");
-    // The builds share their intermediate files, but not the folder of their binaries.
-    build.env("CARGO_BUILD_BUILD_DIR", tree.target()).env("CARGO_TARGET_DIR", &home);
+    copy_profile(tree.root(), &source).map_err(failed)?;
+    let mut build = tree.cargo(["build", "--locked", "--bin", "cairn-server", "--manifest-path"]);
+    let target = home.join("target");
+    build.arg(source.join("Cargo.toml")).env("CARGO_INCREMENTAL", "0").env("CARGO_TARGET_DIR", &target);
     expect_success(&mut with_lowest_priority(&build))?;
-    fs::copy(home.join("debug/cairn-server"), &server).map_err(failed)?;
+    fs::copy(target.join("debug/cairn-server"), &server).map_err(failed)?;
+    fs::remove_dir_all(&target).map_err(failed)?;
     fs::write(&stamp, COMMIT).map_err(failed)
 }
 
@@ -53,18 +52,15 @@ fn git(tree: &Tree) -> Command {
     git
 }
 
-/// Gives the release today's lock file, features and profile, and empties its black-box tests.
-fn share_libraries(today: &Path, source: &Path) -> io::Result<()> {
-    fs::copy(today.join("Cargo.lock"), source.join("Cargo.lock"))?;
+fn copy_profile(today: &Path, source: &Path) -> io::Result<()> {
     let current = fs::read_to_string(today.join("Cargo.toml"))?;
     let mut manifest = fs::read_to_string(source.join("Cargo.toml"))?;
-    manifest.replace_range(library_settings(&manifest), &current[library_settings(&current)]);
-    fs::write(source.join("Cargo.toml"), manifest)?;
-    fs::write(source.join("tests/main.rs"), "//! No tests.\n")
+    manifest.replace_range(test_profile(&manifest), &current[test_profile(&current)]);
+    fs::write(source.join("Cargo.toml"), manifest)
 }
 
-/// Where a manifest has the features of libraries, and the profile of the tests.
-fn library_settings(manifest: &str) -> Range<usize> {
+/// Where a manifest has the profile of the tests.
+fn test_profile(manifest: &str) -> Range<usize> {
     let start = |table| manifest.find(table).expect("each release has both tables");
-    start("\n[workspace.dependencies]")..start("\n[profile.release]")
+    start("\n[profile.dev]")..start("\n[profile.release]")
 }

@@ -74,7 +74,8 @@ impl Call {
         let step = *[Step::Coordinate, Step::Check, Step::Apply, Step::CatchUp].get(usize::from(read.u8()?))?;
         let commands = [ConfigCommand::Set, ConfigCommand::ResetStat, ConfigCommand::Rewrite];
         let command = *commands.get(usize::from(read.u8()?))?;
-        Some(Self { cluster, step, command, values: read_values(&mut read)? }).filter(|_| read.is_at_end())
+        let values = read_values(&mut read)?;
+        read.is_at_end().then_some(Self { cluster, step, command, values })
     }
 }
 

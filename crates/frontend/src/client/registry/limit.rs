@@ -64,7 +64,7 @@ impl ClientMemoryLimit {
         self.bytes.fetch_sub(bytes.cast_signed(), Ordering::Relaxed);
         self.evicted.fetch_add(1, Ordering::Relaxed);
         let is_open = |before| (before != CLOSED).then(|| before + bytes);
-        if client.evicted_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, is_open).is_ok() {
+        if client.evicted_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, is_open).is_ok() {
             self.unfreed_bytes.fetch_add(bytes.cast_signed(), Ordering::Relaxed);
         }
     }

@@ -121,7 +121,7 @@ fn pairs_of(arguments: Arguments<'_>) -> Result<Vec<Pair<'_>>, &'static str> {
         return Err("ERR wrong number of arguments for 'config|set' command");
     }
     let words: Vec<&[u8]> = arguments.iter().skip(2).collect();
-    Ok(words.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect())
+    Ok(words.as_chunks().0.iter().map(|&[name, value]| (name, value)).collect())
 }
 
 /// Whether it is certain that the plan changes no setting of the shard. Only a leader with a lease knows the newest

@@ -51,7 +51,7 @@ impl Bench {
         let (ask, asked) = mpsc::channel(64);
         let send = move |request: &Request| {
             let (answer, answered) = oneshot::channel();
-            let question = (last(request).map(|last| last.index()), request.entries.len(), answer);
+            let question = (request.last_log_id().map(|last| last.index()), request.entries.len(), answer);
             assert!(ask.try_send(question).is_ok(), "few are asked");
             async move { answered.await.unwrap() }
         };
@@ -183,7 +183,7 @@ async fn the_stream_ends_at_the_first_failure() {
     let first = bench.one(5, 1);
     bench.wants(request(5, 6));
     let _second = bench.one(6, 1);
-    let conflict = openraft::raft::StreamAppendError::Conflict(id(4));
+    let conflict = openraft::raft::AppendError::Conflict { log_id: id(4), hint: None };
     assert!(first.send(Ok(Err(conflict))).is_ok());
     assert!(matches!(bench.answers.next().await, Some(Ok(Err(_)))));
     assert!(bench.answers.next().await.is_none());
