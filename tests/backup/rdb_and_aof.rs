@@ -1,5 +1,6 @@
 //! RDB and AOF files: Cairn loads those of real Redis and Valkey servers at its first start, and they load Cairn's.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -220,7 +221,7 @@ fn a_ttl_that_a_logged_script_sets_counts_from_the_load() {
     let mut server = start_with(directory.path(), &["appendonly.aof"], &[]);
     let mut client = await_start(&mut server);
     for key in ["a", "b"] {
-        assert!(matches!(client.run(&format!("TTL {key}")), Value::Integer(500..=1000)), "{key}");
+        assert_matches!(client.run(&format!("TTL {key}")), Value::Integer(500..=1000), "{key}");
     }
 }
 

@@ -1,5 +1,6 @@
 //! The flags `--backup`, `--verify`, `--restore` and `--recover` of `cairn-server`. `recipes.rs` has those of `cairn-admin`.
 
+use std::assert_matches;
 use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -173,7 +174,7 @@ fn the_second_before_flushall_comes_back_with_users_functions_and_deadlines() {
     assert_eq!(client.run("AUTH ann secret"), Value::ok());
     assert_eq!(client.run("GET k").text(), "vw");
     assert_eq!(client.run("LRANGE list 0 -1").elements().len(), 3);
-    assert!(matches!(client.run("TTL due"), Value::Integer(900..=1000)));
+    assert_matches!(client.run("TTL due"), Value::Integer(900..=1000));
     assert_eq!(client.run("FCALL f 0").text(), "here");
 
     // The backup's keys are restored into the running server, which keeps what was written since.
@@ -303,7 +304,7 @@ fn a_cluster_is_restored_into_a_server_with_keys_users_and_functions() {
     assert_eq!(client.run("AUTH ann secret"), Value::ok());
     for (key, value) in expected {
         assert_eq!(client.run(&format!("GET {key}")).text(), value, "{key}");
-        assert!(matches!(client.run(&format!("TTL {key}")), Value::Integer(9000..=10_000)), "{key}");
+        assert_matches!(client.run(&format!("TTL {key}")), Value::Integer(9000..=10_000), "{key}");
     }
     assert_eq!(client.run("DBSIZE"), Value::Integer(60));
     assert_eq!(client.run("FCALL f 0").text(), "here");

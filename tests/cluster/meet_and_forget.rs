@@ -1,6 +1,8 @@
 //! Nodes that leave, return, or meet in unusual ways: each ends up where its user expects, or gets an error and changes
 //! nothing.
 
+use std::assert_matches;
+
 use crate::harness::nodes::{Nodes, address, redis_cli_cluster};
 use crate::harness::server::free_port;
 use crate::harness::{Client, Value, wait_for};
@@ -64,8 +66,8 @@ fn nodes_meet_leave_and_return() {
     let set = || nodes.client(master).run("SET foo bar") == Value::ok();
     wait_for("a slot that is served", || set().then_some(()));
     let id = nodes.id(master);
-    assert!(matches!(nodes.client(1 - master).run(&format!("CLUSTER FORGET {id}")), Value::Error(_)));
-    assert!(matches!(nodes.client(master).run("CLUSTER RESET"), Value::Error(_)));
+    assert_matches!(nodes.client(1 - master).run(&format!("CLUSTER FORGET {id}")), Value::Error(_));
+    assert_matches!(nodes.client(master).run("CLUSTER RESET"), Value::Error(_));
     assert_eq!(nodes.client(master).run("GET foo"), Value::bulk("bar"));
     // A node without slots leaves, keeps its id, and can return.
     let id = nodes.id(2);

@@ -1,5 +1,7 @@
 //! The replies of the nodes of a cluster.
 
+use std::assert_matches;
+
 use crate::harness::nodes::Nodes;
 use crate::harness::{Client, Value, wait_for};
 
@@ -191,7 +193,7 @@ fn commands_without_keys(nodes: &Nodes) {
         assert_eq!(client.run("PING"), Value::Simple("PONG".into()));
         assert_eq!(client.run("TIME").elements().len(), 2);
         assert_eq!(client.run("ASKING"), Value::ok());
-        assert!(matches!(client.run("DBSIZE"), Value::Integer(_)));
+        assert_matches!(client.run("DBSIZE"), Value::Integer(_));
         assert_eq!(client.run("CLUSTER KEYSLOT foo"), Value::Integer(12182));
         let reports = client.run("CLUSTER COUNT-FAILURE-REPORTS 0123456789012345678901234567890123456789");
         assert!(reports.is_error("ERR Unknown node"), "{reports:?}");
@@ -221,7 +223,7 @@ fn real_links(nodes: &Nodes, client: &mut Client) {
         let (direction, node) = (field(link, "direction").text(), field(link, "node").text());
         assert!(direction == "to" || direction == "from", "{link:?}");
         assert!(ids.contains(&node) && node != own, "{link:?}");
-        assert!(matches!(field(link, "create-time"), Value::Integer(ms) if ms > 1_600_000_000_000), "{link:?}");
+        assert_matches!(field(link, "create-time"), Value::Integer(ms) if ms > 1_600_000_000_000, "{link:?}");
     }
     let counted = |client: &mut Client, name: &str| -> u64 {
         let info = client.run("CLUSTER INFO").text();
@@ -284,6 +286,6 @@ fn keys_of_slots(nodes: &Nodes) {
     let counted = &stats.elements()[0].elements()[1].elements()[..2];
     assert_eq!(counted, [Value::bulk("key-count"), Value::Integer(3)]);
     let counted = wrong.run(&format!("CLUSTER COUNTKEYSINSLOT {slot}"));
-    assert!(matches!(counted, Value::Integer(_)), "{counted:?}");
+    assert_matches!(counted, Value::Integer(_));
     right.run("DEL {tag}1 {tag}2 tag");
 }

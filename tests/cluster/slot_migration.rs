@@ -1,5 +1,6 @@
 //! Slot migration while clients write: no write is lost or duplicated, whichever node dies meanwhile.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -55,7 +56,7 @@ fn slots_move_under_load_and_whoever_dies() {
     let mut client = nodes.client(target);
     assert_eq!(client.run("HGET {a}hash f"), Value::bulk("v"));
     assert_eq!(client.run("XLEN {a}stream"), Value::Integer(1));
-    assert!(matches!(client.run("TTL {a}string"), Value::Integer(1..=1000)));
+    assert_matches!(client.run("TTL {a}string"), Value::Integer(1..=1000));
     let has_none = || nodes.client(source).run("KEYS {a}*").elements().is_empty();
     wait_for("the old master without the keys", || has_none().then_some(()));
 
@@ -172,7 +173,7 @@ fn migration_states(operations: &Value) -> BTreeMap<String, String> {
 
 /// The fields of all operations. An error is not an empty list.
 fn texts(operations: &Value) -> Vec<String> {
-    assert!(matches!(operations, Value::Array(_)), "{operations:?}");
+    assert_matches!(operations, Value::Array(_));
     operations.elements().iter().flat_map(Value::elements).map(|field| field.text()).collect()
 }
 

@@ -1,5 +1,7 @@
 //! `maxmemory`: which commands are refused, which keys are evicted, and how many expired keys are still in memory.
 
+use std::assert_matches;
+
 use crate::harness::tools::Valkey;
 use crate::harness::trio::Trio;
 use crate::harness::wire::encode;
@@ -127,7 +129,7 @@ fn a_cache_stays_at_its_limit_while_it_is_written_to() {
     // Only keys with a TTL may be evicted now, and there are none.
     assert_eq!(client.run("CONFIG SET maxmemory-policy volatile-lru maxmemory 1mb"), Value::ok());
     assert!(client.run("SET one more").is_error("OOM "));
-    assert!(matches!(client.run("DBSIZE"), Value::Integer(count) if count > 5000));
+    assert_matches!(client.run("DBSIZE"), Value::Integer(count) if count > 5000);
 }
 
 /// Ways to add data, each as a pipeline. `KEY` stands for a key of its own.

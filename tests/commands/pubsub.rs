@@ -2,6 +2,8 @@
 
 mod replicaof;
 
+use std::assert_matches;
+
 use crate::commands::tracking::no_cached_value_survives_a_failover;
 use crate::harness::nodes::Nodes;
 use crate::harness::server::info;
@@ -296,7 +298,7 @@ fn a_subscriber_that_does_not_read_is_closed_and_affects_nobody_else() {
     hearing.run("SUBSCRIBE news");
     let message = vec![b'm'; 10_000];
     for _ in 0..MESSAGES {
-        assert!(matches!(publisher.call(&[b"PUBLISH", b"news", &message]), Value::Integer(1 | 2)));
+        assert_matches!(publisher.call(&[b"PUBLISH", b"news", &message]), Value::Integer(1 | 2));
         assert_eq!(hearing.reply().expect("a message").elements()[2], Value::Bulk(message.clone()));
     }
     wait_for("the end of a slow subscriber", || (info(&mut publisher, "pubsub_clients") == "1").then_some(()));

@@ -1,5 +1,6 @@
 //! Writes that find no space although their blocks were reserved, as on a copy-on-write file system, end no node.
 
+use std::assert_matches;
 use std::fs;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::operations::admin_cli::{Admin, port_of};
 
 fn append(client: &mut Client, count: usize) {
     for _ in 0..count {
-        assert!(matches!(client.run("RPUSH list element"), Value::Integer(_)));
+        assert_matches!(client.run("RPUSH list element"), Value::Integer(_));
     }
 }
 

@@ -3,6 +3,7 @@
 //!
 //! Each disk is a small tmpfs that only the server sees.
 
+use std::assert_matches;
 use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
@@ -269,7 +270,7 @@ fn a_quota_stops_writes_and_ends_no_server() {
     raise.args(["-o", "remount,size=400m"]).arg(server.directory.join("data"));
     assert!(server.namespace.call(&raise).status().expect("it starts").success());
     wait_for("a write", || (server.client().run("SET filler 1") == Value::ok()).then_some(()));
-    assert!(matches!(server.client().run("DBSIZE"), Value::Integer(count) if count as usize >= set.len() + 2));
+    assert_matches!(server.client().run("DBSIZE"), Value::Integer(count) if count as usize >= set.len() + 2);
 }
 
 #[test]

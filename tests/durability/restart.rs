@@ -3,6 +3,7 @@
 //! A killed process loses nothing that it has written, synced or not. The modules `power_cut` and `fsync_order`, and
 //! the tests of the storage crate, show that replies wait for the disk.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use rustix::process::Signal;
@@ -82,7 +83,7 @@ fn a_restart_keeps_data_of_every_type_and_its_deadlines() {
         assert_eq!(client.run(read).text(), expected, "{read}");
     }
     assert_eq!(client.run("PEXPIRETIME later"), deadline);
-    assert!(matches!(client.run("TTL hash"), Value::Integer(1..=5000)));
+    assert_matches!(client.run("TTL hash"), Value::Integer(1..=5000));
     assert_eq!(client.run("SELECT 7"), Value::ok());
     assert_eq!(client.run("GET elsewhere").text(), "value");
 }
@@ -97,7 +98,7 @@ fn a_transaction_is_there_as_a_whole_or_not_at_all() {
         let lines =
             ["MULTI".to_owned(), format!("RPUSH left {number}"), format!("RPUSH right {number}"), "EXEC".to_owned()];
         let last = lines.iter().map(|line| client.run(line)).last();
-        assert!(matches!(last, Some(Value::Array(_))), "{last:?}");
+        assert_matches!(last, Some(Value::Array(_)));
         acknowledged.insert(number);
     }
     server.kill();

@@ -3,6 +3,7 @@
 
 mod sole_voter;
 
+use std::assert_matches;
 use std::fs;
 use std::path::Path;
 
@@ -112,7 +113,7 @@ fn a_restored_voter_does_not_elect_a_leader_without_what_it_acknowledged() {
     for at in [restored, third] {
         let reply = Client::try_connect(wire::local(trio.nodes[at].port), TIMEOUT)
             .and_then(|mut client| client.try_call(&[b"SET", b"k", b"v"]));
-        assert!(matches!(reply, Ok(Value::Error(_))), "node {at} took a write: {reply:?}");
+        assert_matches!(reply, Ok(Value::Error(_)), "node {at} took a write: {reply:?}");
     }
     trio.nodes[leader].relaunch();
     let (at, _) = trio.write_somewhere(&[0, 1, 2], &[b"SET", b"k", b"v"]);

@@ -1,6 +1,7 @@
 //! Takes every registered type through each mechanism that handles values. A new type needs no change here: its module
 //! names the commands that create, change and read a value.
 
+use std::assert_matches;
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -82,7 +83,7 @@ fn the_commands_for_keys_handle_every_type() {
             client.run("GET key").is_error("WRONGTYPE") && client.run(&filled(sample.change, "string")).is_error("")
         );
         assert_eq!(client.run(&format!("SCAN 0 TYPE {}", sample.name)).elements()[1].elements(), [Value::bulk("key")]);
-        assert!(matches!(client.run("MEMORY USAGE key"), Value::Integer(40..)));
+        assert_matches!(client.run("MEMORY USAGE key"), Value::Integer(40..));
         let Value::Bulk(payload) = client.run("DUMP key") else { panic!("no payload") };
         assert_eq!(client.call(&[b"RESTORE", b"restored", b"0", &payload]), Value::ok());
         run(client, "COPY key KEY", "copy");
@@ -91,7 +92,7 @@ fn the_commands_for_keys_handle_every_type() {
         run(client, "WATCH KEY", "key");
         run(&mut server.client(), sample.change, "key");
         assert_eq!([client.run("MULTI"), client.run("EXEC")][1].elements(), []);
-        assert!(matches!(client.run("TTL key"), Value::Integer(900..)), "a change keeps the TTL");
+        assert_matches!(client.run("TTL key"), Value::Integer(900..), "a change keeps the TTL");
         assert_eq!([sample.content(client, "restored"), sample.content(client, "renamed")], [content.clone(), content]);
     }
 }

@@ -11,6 +11,7 @@ mod stated;
 mod waiters;
 mod working_memory;
 
+use std::assert_matches;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -138,7 +139,7 @@ fn who_has_not_authenticated_may_hold_little() {
     assert!(client.run("HELLO 3").is_error("NOAUTH"));
     assert_eq!(client.run("AUTH secret"), Value::ok());
     assert_eq!(client.call(&[b"SET", b"k", &[b'v'; 20_000]]), Value::ok());
-    assert!(matches!(server.client().run("HELLO 3 AUTH default secret"), Value::Map(_)));
+    assert_matches!(server.client().run("HELLO 3 AUTH default secret"), Value::Map(_));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! A slow command delays only its own shard, and the node says which command it is.
 
+use std::assert_matches;
 use std::fs;
 
 use crate::harness::nodes::{FREE_PORT, Nodes};
@@ -136,7 +137,7 @@ fn readers_wait_for_slow_writes_without_an_error() {
         assert_eq!(info(&mut reader, "number_of_cached_scripts"), "0");
         assert_eq!(reader.run("FUNCTION LIST"), Value::Array(Vec::new()));
         let count = reader.run("ZCARD z");
-        assert!(matches!(count, Value::Integer(5000 | 5001)), "{count:?}");
+        assert_matches!(count, Value::Integer(5000 | 5001));
         (count == Value::Integer(5001)).then_some(())
     });
 }

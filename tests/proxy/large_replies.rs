@@ -1,5 +1,6 @@
 //! Replies that exceed a client's limits, on the normal port and on a proxy port. They would not fit in any node.
 
+use std::assert_matches;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
@@ -15,7 +16,7 @@ const PAGE_COUNT: usize = 900;
 fn expect_closed(mut client: Client, lines: &[&str]) {
     send(&mut client, lines);
     while let Ok(reply) = client.reply() {
-        assert!(matches!(reply, Value::Simple(_) | Value::Integer(_)), "{:.200}", reply.text());
+        assert_matches!(reply, Value::Simple(_) | Value::Integer(_), "{:.200}", reply.text());
     }
 }
 

@@ -1,5 +1,7 @@
 //! SLOWLOG, INFO commandstats, MONITOR and the search for hot keys cover the commands of proxy clients.
 
+use std::assert_matches;
+
 use super::{KEYS, check, cluster_with_sidecar, proxied, receive, roles, send, trio};
 use crate::harness::{Client, Server, Value, wait_for};
 use crate::operations::admin_cli::Admin;
@@ -92,7 +94,7 @@ fn the_slow_log_answers_while_a_shard_has_no_master() {
     trio.nodes[1..].iter_mut().for_each(Server::kill);
     wait_for("no master", || (trio.nodes[0].info("role") != "master").then_some(()));
     assert_eq!(logged(client, "ECHO"), ["ECHO before"]);
-    assert!(matches!(client.run("COMMANDLOG LEN slow"), Value::Integer(1..)));
+    assert_matches!(client.run("COMMANDLOG LEN slow"), Value::Integer(1..));
     check(client, &["SLOWLOG RESET => OK"]);
     assert_eq!(logged(client, "ECHO"), [""; 0]);
 }

@@ -1,5 +1,6 @@
 //! A shard of three voters as real processes: how it forms, which roles the nodes show, and how it fails over.
 
+use std::assert_matches;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -126,7 +127,7 @@ fn a_long_command_changes_no_leader() {
     let mut sleeper = trio.nodes[follower].client();
     sleeper.send(b"DEBUG SLEEP 3\r\n").expect("a send");
     let mut client = trio.nodes[leader].client();
-    let mut write = || (0..20).for_each(|_| assert!(matches!(client.run("INCR counter"), Value::Integer(_))));
+    let mut write = || (0..20).for_each(|_| assert_matches!(client.run("INCR counter"), Value::Integer(_)));
     write();
     assert_eq!(sleeper.reply().expect("it wakes"), Value::ok());
     assert_eq!(trio.terms(), terms);

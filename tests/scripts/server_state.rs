@@ -1,5 +1,6 @@
 //! What scripts see of the server, and what the server shows of them. Each check runs on a real valkey-server, too.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use crate::harness::nodes::Nodes;
@@ -267,7 +268,7 @@ fn a_script_in_the_log_cannot_store_what_differs_between_replicas() {
     for read in ["redis.call('memory', 'usage', 'k')", "redis.call('object', 'idletime', 'k')"] {
         // The first call of a script runs in an entry, the second as a read.
         for _ in 0..2 {
-            assert!(matches!(eval(&mut client, &format!("return {read}")), Value::Integer(_)), "{read}");
+            assert_matches!(eval(&mut client, &format!("return {read}")), Value::Integer(_), "{read}");
         }
         for script in [format!("redis.call('set', 'out', {read})"), format!("{WRITE}redis.call('set', 'out', {read})")]
         {

@@ -1,5 +1,7 @@
 //! Tests users, their ACL lines and their permission checks. `tests/valkey/` compares the details with a real server.
 
+use std::assert_matches;
+
 use commands::resolve;
 use proptest::prelude::*;
 use resp::{ArgumentRanges, Protocol, Reply, parse_stored, write_command};
@@ -163,7 +165,7 @@ fn rules_about_what_cairn_lacks_are_kept_and_change_no_permission() {
     ];
     for typo in typos.into_iter().chain(["-sentinel|failover", "-get|ft.search"]) {
         let refused = changed(&Users::default(), "ann", typo);
-        assert!(matches!(refused, Err(SetUserError::Rule(error)) if error.fault == Fault::UnknownName), "{typo}");
+        assert_matches!(refused, Err(SetUserError::Rule(error)) if error.fault == Fault::UnknownName, "{typo}");
     }
 }
 

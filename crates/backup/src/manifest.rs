@@ -225,6 +225,8 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn manifest() -> Manifest {
@@ -268,7 +270,7 @@ mod tests {
             assert!(Manifest::decode(path, &String::from_utf8(changed).unwrap()).is_err(), "changed at {at}");
         }
         let newer = text.replace("cairn-backup 2", "cairn-backup 3");
-        assert!(matches!(Manifest::decode(path, &newer), Err(Error::Newer { found: 3, .. })));
+        assert_matches!(Manifest::decode(path, &newer), Err(Error::Newer { found: 3, .. }));
     }
 
     #[test]

@@ -153,6 +153,8 @@ pub(crate) fn shown(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -161,7 +163,7 @@ mod tests {
         assert_eq!(decode::<u8>(&encode::<u8>(Err(uncertain.clone()))), Err(Unanswered::Failed(uncertain)));
         assert_eq!(decode(&encode(Ok(7))), Ok(7));
         assert_eq!(decode::<u8>(b""), Err(Unanswered::TooOld));
-        assert!(matches!(decode::<u8>(b"{"), Err(Unanswered::Failed(_))));
+        assert_matches!(decode::<u8>(b"{"), Err(Unanswered::Failed(_)));
     }
 
     #[test]

@@ -107,6 +107,7 @@ pub(crate) fn write(target: &mut Target<'_>, commands: &[Vec<u8>]) -> Result<(),
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::io::{self, Read, Write};
 
     use super::*;
@@ -139,6 +140,6 @@ mod tests {
         assert_eq!(indexes("-ERR unknown command 'FT._LIST', with args beginning with: \r\n"), Ok(Vec::new()));
         assert_eq!(indexes("*1\r\n+books\r\n").unwrap(), [b"books"]);
         assert_eq!(indexes("-NOPERM no\r\n"), Err(Failure::Refused("NOPERM no".to_owned())));
-        assert!(matches!([indexes(""), indexes(":1\r\n")], [Err(Failure::Lost(_)), Err(Failure::Lost(_))]));
+        assert_matches!([indexes(""), indexes(":1\r\n")], [Err(Failure::Lost(_)), Err(Failure::Lost(_))]);
     }
 }

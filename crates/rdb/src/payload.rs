@@ -240,6 +240,8 @@ pub fn restore_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, PayloadError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -250,6 +252,6 @@ mod tests {
         assert_eq!(restore_libraries(&dump_libraries(std::iter::empty())), Ok(Vec::new()));
         assert_eq!(restore_libraries(&payload[1..]), Err(PayloadError::Footer));
         let value = dump(&Value::String(b"text".to_vec(), false));
-        assert!(matches!(restore_libraries(&value), Err(PayloadError::Value(_))));
+        assert_matches!(restore_libraries(&value), Err(PayloadError::Value(_)));
     }
 }

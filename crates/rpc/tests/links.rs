@@ -1,6 +1,7 @@
 //! Links over 127.0.0.1: order, limits, broken connections, and unauthenticated connections.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, also in its helpers")]
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -168,7 +169,7 @@ async fn large_messages_pass_up_to_the_bound() {
     }
     let too_large = Bytes::from(vec![0; (64 << 20) + 1]);
     let answer = links.request(&listening.peer(), Class::Snapshot, too_large.into(), TIMEOUT).await;
-    assert!(matches!(answer, Err(TransportError::Unreachable(why)) if why.contains("larger")));
+    assert_matches!(answer, Err(TransportError::Unreachable(why)) if why.contains("larger"));
 }
 
 #[tokio::test]
@@ -250,7 +251,7 @@ async fn a_dead_peer_fails_at_once_and_is_found_when_it_comes() {
     drop(listener);
     let (links, to) = (PeerLinks::new(config(1)), PeerAddress { node: NodeId([2; 20]), address: address.to_string() });
     let first = ask(&links, &to, "hello").await;
-    assert!(matches!(first, Err(TransportError::Unreachable(_))), "{first:?}");
+    assert_matches!(first, Err(TransportError::Unreachable(_)));
     // A caller that waited for the next attempt of these links would time out.
     let mut patient = config(1);
     patient.limits.backoff_min = 10 * TIMEOUT;
@@ -290,7 +291,7 @@ async fn a_peer_that_never_answers_the_handshake_is_unreachable_soon() {
     impatient.limits.connect_timeout = Duration::from_millis(50);
     let links = PeerLinks::new(impatient);
     let answer = ask(&links, &to, "hello").await;
-    assert!(matches!(answer, Err(TransportError::Unreachable(why)) if why.contains("deadline")));
+    assert_matches!(answer, Err(TransportError::Unreachable(why)) if why.contains("deadline"));
 }
 
 #[tokio::test]
@@ -299,11 +300,11 @@ async fn a_peer_with_another_secret_or_another_name_is_refused_with_a_reason() {
     let wrong = config(1);
     wrong.access.set(AccessRules { secrets: vec![b"guess".to_vec()], ..AccessRules::default() });
     let answer = ask(&PeerLinks::new(wrong), &listening.peer(), "hello").await;
-    assert!(matches!(&answer, Err(TransportError::Unreachable(why)) if why.contains("cluster-secret")), "{answer:?}");
+    assert_matches!(&answer, Err(TransportError::Unreachable(why)) if why.contains("cluster-secret"));
 
     let unauthenticated = PeerAddress { node: NodeId([9; 20]), ..listening.peer() };
     let answer = ask(&PeerLinks::new(config(1)), &unauthenticated, "hello").await;
-    assert!(matches!(&answer, Err(TransportError::Unreachable(why)) if why.contains("another node")), "{answer:?}");
+    assert_matches!(&answer, Err(TransportError::Unreachable(why)) if why.contains("another node"));
 
     let unnamed = PeerAddress { node: NodeId([0; 20]), ..listening.peer() };
     assert!(ask(&PeerLinks::new(config(1)), &unnamed, "hello").await.is_ok(), "only the address is known yet");
@@ -374,7 +375,7 @@ async fn a_slow_handshake_meets_its_deadline() {
     let mut stream = TcpStream::connect(listening.address).await.unwrap();
     stream.write_all(&[0]).await.unwrap();
     let end = timeout(TIMEOUT, stream.read(&mut [0; 1])).await.expect("closed at the deadline");
-    assert!(matches!(end, Ok(0) | Err(_)));
+    assert_matches!(end, Ok(0) | Err(_));
 }
 
 #[tokio::test]
@@ -391,7 +392,7 @@ async fn many_silent_connections_keep_no_peer_out() {
     // connect.
     assert!(ask(&PeerLinks::new(config(1)), &listening.peer(), "hello").await.is_ok());
     let closed = timeout(TIMEOUT, silent[0].read(&mut [0; 1])).await.expect("the oldest was closed");
-    assert!(matches!(closed, Ok(0) | Err(_)));
+    assert_matches!(closed, Ok(0) | Err(_));
 }
 
 #[tokio::test]

@@ -102,6 +102,8 @@ fn has_content(path: &Path) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::open;
     use crate::tests::TestDir;
@@ -118,7 +120,7 @@ mod tests {
             let path = dir.data().join(name);
             put(&path);
             let error = open(&dir.options()).err().expect(name);
-            assert!(matches!(&error, Error::Foreign { path: named } if path.starts_with(named)), "{name}: {error}");
+            assert_matches!(&error, Error::Foreign { path: named } if path.starts_with(named), "{name}: {error}");
             assert_eq!(fs::read_to_string(&path).unwrap(), "mine");
             assert_eq!(fs::read_dir(dir.data()).unwrap().count(), 1, "{name}");
         }

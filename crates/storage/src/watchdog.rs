@@ -261,6 +261,8 @@ impl Watchdog {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::tests::TestDir;
 
@@ -283,7 +285,7 @@ mod tests {
         }
         fs::copy(dir.data().join("marks"), dir.data().join("copy")).unwrap();
         fs::rename(dir.data().join("copy"), dir.data().join("marks")).unwrap();
-        assert!(matches!(fault(), Some(DiskFault::Moved(_))), "writes go to the original");
+        assert_matches!(fault(), Some(DiskFault::Moved(_)), "writes go to the original");
     }
 
     #[test]

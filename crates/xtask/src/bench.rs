@@ -324,6 +324,8 @@ fn options(matches: &ArgMatches) -> Options {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn read(words: &[&str]) -> Outcome<Options> {
@@ -353,7 +355,7 @@ mod tests {
     fn what_means_nothing_is_refused() {
         for words in [&["speed"][..], &["--pairs"], &["--pairs", "0"], &["--keys", "many"], &["shard", "log"], &["--x"]]
         {
-            assert!(matches!(read(words), Err(Error::Usage(_))), "{words:?}");
+            assert_matches!(read(words), Err(Error::Usage(_)), "{words:?}");
         }
     }
 }

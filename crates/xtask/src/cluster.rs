@@ -155,6 +155,8 @@ fn options(matches: &ArgMatches) -> Outcome<Options> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn read(words: &[&str]) -> Outcome<Options> {
@@ -180,7 +182,7 @@ mod tests {
             &["--port", "55533", "--nodes", "6"],
             &["--fast"],
         ] {
-            assert!(matches!(read(words), Err(Error::Usage(_))), "{words:?}");
+            assert_matches!(read(words), Err(Error::Usage(_)), "{words:?}");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Blocked clients in a cluster whose masters change: they are redirected to the new master, and no element is lost or
 //! popped twice.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::process::{Child, Stdio};
@@ -169,11 +170,11 @@ fn no_element_is_lost_or_taken_twice() {
             let mut client = Following::new(port);
             while !over.load(Ordering::Relaxed) {
                 let reply = client.call(&format!("RPUSH queue {}", pushed.load(Ordering::Relaxed)));
-                assert!(matches!(reply, Value::Integer(_)), "{reply:?}");
+                assert_matches!(reply, Value::Integer(_));
                 pushed.fetch_add(1, Ordering::Relaxed);
             }
             for _ in 0..CONSUMERS {
-                assert!(matches!(client.call("RPUSH queue last"), Value::Integer(_)));
+                assert_matches!(client.call("RPUSH queue last"), Value::Integer(_));
             }
         })
     };

@@ -1,5 +1,6 @@
 //! Loading and unloading on one server, and the commands of a module among the others.
 
+use std::assert_matches;
 use std::fs;
 
 use super::{Built, ENABLED, greeting, refuses, run_all, tally};
@@ -59,7 +60,7 @@ fn its_commands_are_described_counted_and_run_by_transactions_and_scripts() {
     run_all(client, &["WATCH key", "MULTI", "API.ADD 1 key"]);
     run_all(&mut server.client(), &["API.ADD 1 key"]);
     assert_eq!((client.run("EXEC"), tally(client, "key")), (Value::Null, 3));
-    assert!(matches!(client.run("TTL key"), Value::Integer(900..)));
+    assert_matches!(client.run("TTL key"), Value::Integer(900..));
     assert_eq!(client.run("SCAN 0 TYPE api-tally").elements()[1].elements(), [Value::bulk("key")]);
     assert!(client.run("INFO commandstats").text().contains("cmdstat_api.add:calls=3,"));
     run_all(client, &["CONFIG SET maxmemory 1"]);

@@ -1,5 +1,6 @@
 //! Clients that send without reading replies: the server serves them, and buffers as much as the directives allow.
 
+use std::assert_matches;
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -126,7 +127,7 @@ fn replies_are_made_as_their_client_takes_them() {
     assert_eq!(client.call(&[b"SET", b"big", &vec![b'b'; MB]]), Value::ok());
     client.send(&wire::encode(&[b"GET", b"big"]).repeat(COUNT)).expect("the server reads");
     for _ in 0..COUNT {
-        assert!(matches!(client.reply().expect("a reply"), Value::Bulk(value) if value.len() == MB));
+        assert_matches!(client.reply().expect("a reply"), Value::Bulk(value) if value.len() == MB);
         let held: usize = info(&mut control, "mem_clients_normal").parse().expect("a number");
         assert!(held < 8 * MB, "{held}");
     }
@@ -194,7 +195,7 @@ fn output_over_its_soft_limit_closes_the_client_after_its_time() {
     let mut other = server.client();
     assert_eq!(other.call(&[b"SET", b"big", &vec![b'b'; 30 * MB]]), Value::ok());
     // A client that reads in time may get more than the limit.
-    assert!(matches!(other.run("GET big"), Value::Bulk(value) if value.len() == 30 * MB));
+    assert_matches!(other.run("GET big"), Value::Bulk(value) if value.len() == 30 * MB);
     let mut deaf = named(&server, "deaf");
     let begun = Instant::now();
     deaf.send(b"GET big\r\n").expect("a send");

@@ -1,5 +1,6 @@
 //! The limits of scripts and functions that need several clients. The servers have capped memory.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::stated::{GIB, capped, send};
@@ -14,7 +15,7 @@ const PUBLISH_AFTER_A_WRITE: &str = "EVAL redis.call('del','none')redis.call('pu
 fn subscribe(client: &mut Client, command: &str, names: &[String]) {
     let words: Vec<&[u8]> = [command.as_bytes()].into_iter().chain(names.iter().map(String::as_bytes)).collect();
     client.send(&wire::encode(&words)).expect("the server reads");
-    names.iter().for_each(|_| assert!(matches!(client.reply().expect("a reply"), Value::Array(_))));
+    names.iter().for_each(|_| assert_matches!(client.reply().expect("a reply"), Value::Array(_)));
 }
 
 /// Checks that the subscription to `last` is the first that a script cannot count, and only as long as it lasts.

@@ -8,6 +8,7 @@ mod quoting;
 #[path = "../support/mod.rs"]
 mod support;
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use keyspace::{Random, Settings};
@@ -244,7 +245,7 @@ fn a_small_index_is_built_before_a_large_one() {
     client.call(&quoting::words("EXISTS small:1"));
     client.index_steps = 0;
     assert_eq!(elements(client.call(&quoting::words("FT.SEARCH b word LIMIT 0 0"))), [Value::Integer(1)]);
-    assert!(matches!(client.call(&quoting::words("FT.SEARCH a word")), Value::Error(_)));
+    assert_matches!(client.call(&quoting::words("FT.SEARCH a word")), Value::Error(_));
 }
 
 #[test]

@@ -168,6 +168,8 @@ pub(crate) fn load(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::files::Disk;
 
@@ -215,7 +217,7 @@ mod tests {
         ] {
             assert_eq!(parsed(wrong), None, "{wrong}");
         }
-        assert!(matches!(ImportFrom::parse(b"dump.rdb"), Ok(ImportFrom::File(_))));
+        assert_matches!(ImportFrom::parse(b"dump.rdb"), Ok(ImportFrom::File(_)));
         assert_eq!(ServerUrl::parse("rediss://me:secret@there").unwrap().to_string(), "rediss://there:6379");
     }
 }

@@ -1,5 +1,6 @@
 //! Reads with a lease, the end of a lease, and reads without one.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use tokio::time;
@@ -155,7 +156,7 @@ fn a_leader_that_is_cut_off_answers_no_read() {
         let leader = cluster.leader().await;
         cluster.isolate(leader);
         let read = cluster.group(leader).read_barrier().await;
-        assert!(matches!(read, Err(ReadError::Timeout | ReadError::NotLeader(_))), "{read:?}");
+        assert_matches!(read, Err(ReadError::Timeout | ReadError::NotLeader(_)));
         let group = cluster.group(leader);
         group.stop().await;
         assert_eq!(group.read_barrier().await, Err(ReadError::Stopping));

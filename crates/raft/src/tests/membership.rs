@@ -1,5 +1,6 @@
 //! Adding and removing members, and leader transfers.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -97,13 +98,13 @@ fn changes_are_refused_where_they_cannot_be_made() {
         let on_follower = cluster.group(follower).change_voters(one, true).await;
         assert_eq!(on_follower, Err(GroupError::NotLeader(Some(leader_member))));
         let again = cluster.group(leader).initialize(vec![cluster.replicas[leader].member.clone()]).await;
-        assert!(matches!(again, Err(GroupError::Refused(_))), "{again:?}");
+        assert_matches!(again, Err(GroupError::Refused(_)));
         let without_it = (0..3).filter(|&number| number != leader).map(|number| cluster.replica_id(number)).collect();
         let removed = cluster.group(leader).change_voters(without_it, false).await;
-        assert!(matches!(removed, Err(GroupError::Refused(_))), "{removed:?}");
+        assert_matches!(removed, Err(GroupError::Refused(_)));
         let non_member = BTreeSet::from([crate::ReplicaId(999)]);
         let unknown = cluster.group(leader).change_voters(non_member, true).await;
-        assert!(matches!(unknown, Err(GroupError::Refused(_))), "{unknown:?}");
+        assert_matches!(unknown, Err(GroupError::Refused(_)));
     });
 }
 
@@ -165,7 +166,7 @@ fn a_transfer_to_a_target_that_is_away_changes_nothing() {
         cluster.isolate(target);
         cluster.write().await;
         let done = cluster.group(leader).transfer_leader(cluster.replica_id(target)).await;
-        assert!(matches!(done, Err(GroupError::Refused(_))), "{done:?}");
+        assert_matches!(done, Err(GroupError::Refused(_)));
         cluster
             .wait_for("the lease to be open again", |cluster| {
                 let now_ns = cluster.replicas[leader].clock.monotonic_ns();
@@ -175,7 +176,7 @@ fn a_transfer_to_a_target_that_is_away_changes_nothing() {
         cluster.write().await;
         assert_eq!(cluster.leader().await, leader);
         let to_itself = cluster.group(leader).transfer_leader(cluster.replica_id(leader)).await;
-        assert!(matches!(to_itself, Err(GroupError::Refused(_))), "{to_itself:?}");
+        assert_matches!(to_itself, Err(GroupError::Refused(_)));
     });
 }
 
@@ -191,7 +192,7 @@ fn a_transfer_to_a_target_that_has_just_started_changes_nothing() {
         let id = cluster.write().await;
         cluster.replicated(id).await;
         let done = cluster.group(leader).transfer_leader(cluster.replica_id(target)).await;
-        assert!(matches!(done, Err(GroupError::Refused(_))), "{done:?}");
+        assert_matches!(done, Err(GroupError::Refused(_)));
         time::sleep(Duration::from_secs(1)).await;
         assert_eq!(cluster.status(leader).term, term);
         cluster.group(target).eligible().await;
@@ -209,7 +210,7 @@ fn a_replica_that_declines_leadership_gets_no_leadership() {
         cluster.replicated(id).await;
         cluster.group(target).decline_leadership(true);
         let done = cluster.group(leader).transfer_leader(cluster.replica_id(target)).await;
-        assert!(matches!(done, Err(GroupError::Refused(_))), "{done:?}");
+        assert_matches!(done, Err(GroupError::Refused(_)));
         cluster.group(target).decline_leadership(false);
         cluster.group(leader).transfer_leader(cluster.replica_id(target)).await.unwrap();
     });
@@ -275,7 +276,7 @@ fn a_leader_that_a_change_leaves_out_cannot_finish_it() {
         cluster.wait_for("the heir", |cluster| cluster.status(heir).ready).await;
         assert!(cluster.status(heir).is_joint());
         let refused = cluster.group(heir).finish_change(true).await;
-        assert!(matches!(refused, Err(GroupError::Refused(_))), "{refused:?}");
+        assert_matches!(refused, Err(GroupError::Refused(_)));
         cluster.group(heir).transfer_leader(cluster.replica_id(leader)).await.unwrap();
         cluster.wait_for("one that stays", |cluster| cluster.status(leader).ready).await;
         cluster.group(leader).finish_change(true).await.unwrap();

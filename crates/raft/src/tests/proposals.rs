@@ -1,5 +1,6 @@
 //! The outcomes of proposals, and how their owners are notified.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use openraft::RaftLogReader as _;
@@ -133,7 +134,7 @@ fn a_failed_disk_stops_the_group() {
         cluster.wait_for("the group to stop", |cluster| cluster.status(leader).stopped.is_some()).await;
         assert!(cluster.status(leader).stopped.unwrap().contains("the disk failed"));
         let heard = cluster.outcome(proposal).await;
-        assert!(matches!(heard, Outcome::Unknown | Outcome::Applied(_)), "{heard:?}");
+        assert_matches!(heard, Outcome::Unknown | Outcome::Applied(_));
     });
 }
 
@@ -149,6 +150,6 @@ fn without_a_majority_of_disks_nothing_is_committed() {
         time::sleep(Duration::from_millis(100)).await;
         assert_eq!(cluster.heard(proposal), []);
         cluster.replicas[others[0]].store.release();
-        assert!(matches!(cluster.outcome(proposal).await, Outcome::Applied(_)));
+        assert_matches!(cluster.outcome(proposal).await, Outcome::Applied(_));
     });
 }

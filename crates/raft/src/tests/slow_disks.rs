@@ -1,5 +1,6 @@
 //! Slow disks make writes slow, but cause no elections.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use tokio::time;
@@ -24,7 +25,7 @@ fn a_majority_whose_disks_stall_changes_no_leader_and_commits_nothing() {
         assert_eq!(cluster.heard(proposal), [], "no majority has stored it");
         assert!((0..3).all(|number| cluster.status(number).term == term));
         cluster.replicas[followers[0]].store.release();
-        assert!(matches!(cluster.outcome(proposal).await, Outcome::Applied(_)));
+        assert_matches!(cluster.outcome(proposal).await, Outcome::Applied(_));
         cluster.replicas[followers[1]].store.release();
         let id = cluster.write().await;
         cluster.replicated(id).await;

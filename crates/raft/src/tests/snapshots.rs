@@ -1,5 +1,6 @@
 //! Snapshots: writing, purging the log, sending, and loading at a start.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use tokio::time;
@@ -53,7 +54,7 @@ fn a_replica_that_is_far_behind_gets_a_snapshot() {
         for _ in 0..20 {
             let term = cluster.status(leader).term;
             let proposal = cluster.propose_in(leader, term, &[7; 100_000]);
-            assert!(matches!(cluster.outcome(proposal).await, Outcome::Applied(_)));
+            assert_matches!(cluster.outcome(proposal).await, Outcome::Applied(_));
         }
         let taken = cluster.group(leader).take_snapshot().await.unwrap();
         cluster.wait_for("a purge", |cluster| cluster.status(leader).purged.is_some()).await;
@@ -143,7 +144,7 @@ fn a_snapshot_that_does_not_fit_is_given_up_and_tried_again() {
         cluster.replicas.iter().for_each(|replica| replica.store.set_full(true));
         for _ in 0..60 {
             let proposal = cluster.propose_in(leader, term, &[7; 1000]);
-            assert!(matches!(cluster.outcome(proposal).await, Outcome::Applied(_)));
+            assert_matches!(cluster.outcome(proposal).await, Outcome::Applied(_));
         }
         cluster
             .wait_for("three that gave a snapshot up", |cluster| {
@@ -151,7 +152,7 @@ fn a_snapshot_that_does_not_fit_is_given_up_and_tried_again() {
             })
             .await;
         let refused = cluster.group(leader).take_snapshot().await;
-        assert!(matches!(refused, Err(GroupError::Refused(ref why)) if !why.is_empty()), "{refused:?}");
+        assert_matches!(refused, Err(GroupError::Refused(ref why)) if !why.is_empty());
         cluster.write().await;
         assert_eq!((cluster.status(leader).term, cluster.status(leader).snapshot), (term, None));
 
@@ -223,7 +224,7 @@ fn a_short_log_of_slow_entries_causes_a_snapshot() {
 fn without_applied_entries_there_is_no_snapshot() {
     simulate(async {
         let cluster = Cluster::empty(1, 44).await;
-        assert!(matches!(cluster.group(0).take_snapshot().await, Err(GroupError::Refused(_))));
+        assert_matches!(cluster.group(0).take_snapshot().await, Err(GroupError::Refused(_)));
     });
 }
 

@@ -1,5 +1,7 @@
 //! Compares with the replies of redis-server 7.0 and valkey-server 9.1 to the same bytes, split into reads of any size.
 
+use std::assert_matches;
+
 use super::*;
 use crate::{Protocol, Reply, write_command};
 
@@ -265,7 +267,7 @@ fn a_skipped_command_ends_at_the_next_one_however_it_is_split() {
     let bytes = b"*4\r\n$3\r\nSET\r\n$0\r\n\r\n$14\r\n*1\r\n$4\r\nECHO\r\n\r\n$1\r\nx\r\n*1\r\n$4\r\nPING\r\n";
     for (first, step) in (4..bytes.len() - 14).flat_map(|first| [1, 3, 100].map(|step| (first, step))) {
         let (mut decoder, limits) = (RequestDecoder::new(), Limits::default());
-        assert!(matches!(decoder.decode(&bytes[..first], &limits), Ok(Decoded::Incomplete { .. })));
+        assert_matches!(decoder.decode(&bytes[..first], &limits), Ok(Decoded::Incomplete { .. }));
         assert!(decoder.skip_command());
         let (mut start, mut end) = (0, first);
         loop {

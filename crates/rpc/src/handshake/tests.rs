@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::time::Duration;
 
 use raft::Clock;
@@ -96,7 +97,7 @@ async fn a_node_that_needs_encryption_says_so() {
     let listener = config(2, "s");
     listener.access.set(AccessRules { needs_encryption: true, ..listener.access.rules() });
     let [dialed, _] = shake(&config(1, "s"), &listener).await;
-    assert!(matches!(dialed, Err(HandshakeError::RefusedByPeer(why)) if why.contains("with TLS only")));
+    assert_matches!(dialed, Err(HandshakeError::RefusedByPeer(why)) if why.contains("with TLS only"));
     assert!(shake_over([Some(&[1; 32]); 2], &config(1, "s"), &listener).await.iter().all(Result::is_ok));
 }
 
@@ -149,7 +150,7 @@ async fn a_reflected_handshake_is_refused() {
         write_frame(&mut b, &[&[1], &claim]).await.unwrap();
     };
     let (dialed, ()) = tokio::join!(dial(&mut a, &config, Proof { secret: b"s", channel: None }), attack);
-    assert!(matches!(dialed, Err(HandshakeError::Refused(why)) if why == WRONG_SECRET));
+    assert_matches!(dialed, Err(HandshakeError::Refused(why)) if why == WRONG_SECRET);
 }
 
 /// The peer has no secret. The listener refuses it before revealing anything about itself.
@@ -171,7 +172,7 @@ async fn garbage_is_refused() {
         let (mut a, mut b) = duplex(4096);
         a.write_all(input).await.unwrap();
         let refused = accept(&mut b, LOOPBACK, &config(2, "s"), None).await.unwrap_err();
-        assert!(matches!(refused, HandshakeError::Refused(_)), "{refused:?}");
+        assert_matches!(refused, HandshakeError::Refused(_));
         drop(b);
         let mut answer = Vec::new();
         a.read_to_end(&mut answer).await.unwrap();

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::task::Waker;
 
 use super::*;
@@ -77,12 +78,12 @@ async fn the_queue_is_bounded_in_bytes_and_count() {
     let mut writer = narrow.writer(&config());
     let _large = ask(&narrow, b"larger than the bound, but alone");
     let full = narrow.request(Bytes::from_static(b"x").into(), SOON);
-    assert!(matches!(full, Err(RequestRejected::Unreachable(why)) if why.contains("full")));
+    assert_matches!(full, Err(RequestRejected::Unreachable(why)) if why.contains("full"));
     assert_eq!(sent(&mut writer).len(), 1);
     let _two_more = (ask(&narrow, b"12345"), ask(&narrow, b"12345"));
     // Three unanswered requests are the limit, whether they were sent or not.
     assert_eq!(sent(&mut writer).len(), 2);
-    assert!(matches!(narrow.request(Pieces::default(), SOON), Err(RequestRejected::Unreachable(_))));
+    assert_matches!(narrow.request(Pieces::default(), SOON), Err(RequestRejected::Unreachable(_)));
     narrow.take_answers(answers(&[(0, b"")]), &mut assembly()).unwrap();
     assert!(narrow.request(Pieces::default(), SOON).is_ok());
 }
@@ -98,7 +99,7 @@ async fn one_sweep_meets_all_deadlines() {
     assert_eq!(link.sweep(start), AfterSweep::SweepAt(start + SOON));
     assert_eq!(link.sweep(start + SOON), AfterSweep::SweepAt(start + 3 * SOON));
     assert_eq!(outcome(&mut sent_one), Some(Err(TransportError::Lost)));
-    assert!(matches!(outcome(&mut queued), Some(Err(TransportError::Unreachable(_)))), "it was never sent");
+    assert_matches!(outcome(&mut queued), Some(Err(TransportError::Unreachable(_))), "it was never sent");
     assert_eq!(outcome(&mut later), None);
     // The request whose deadline has passed is not sent, and an answer to it has no effect.
     assert_eq!(sent(&mut writer), [(2, Bytes::from("later"))]);
@@ -128,7 +129,7 @@ async fn a_failed_attempt_refuses_until_one_succeeds() {
     let refused = Some(Err(TransportError::Unreachable("connection refused".to_owned())));
     assert_eq!(outcome(&mut queued), refused);
     let at_once = link.request(Pieces::default(), SOON);
-    assert!(matches!(at_once, Err(RequestRejected::Unreachable(why)) if why == "connection refused"));
+    assert_matches!(at_once, Err(RequestRejected::Unreachable(why)) if why == "connection refused");
     link.connected(NodeId([2; 20]), 0);
     assert!(link.request(Pieces::default(), SOON).is_ok());
 }
@@ -141,7 +142,7 @@ async fn an_idle_link_ends_but_not_under_a_request() {
     let _waiting = link.request(Pieces::default(), 2 * idle_max).unwrap();
     assert_ne!(link.sweep(start + idle_max), AfterSweep::End);
     assert_eq!(link.sweep(start + 2 * idle_max), AfterSweep::End);
-    assert!(matches!(link.request(Pieces::default(), SOON), Err(RequestRejected::Ended)));
+    assert_matches!(link.request(Pieces::default(), SOON), Err(RequestRejected::Ended));
 }
 
 #[tokio::test(start_paused = true)]
@@ -150,7 +151,7 @@ async fn a_closing_link_takes_nothing_and_ends_with_its_last_answer() {
     let mut writer = link.writer(&config());
     let _waiting = ask(&link, b"x");
     link.close();
-    assert!(matches!(link.request(Pieces::default(), SOON), Err(RequestRejected::Unreachable(_))));
+    assert_matches!(link.request(Pieces::default(), SOON), Err(RequestRejected::Unreachable(_)));
     assert_ne!(link.sweep(Instant::now()), AfterSweep::End);
     assert_eq!(sent(&mut writer).len(), 1, "what was taken is still sent");
     link.take_answers(answers(&[(0, b"")]), &mut assembly()).unwrap();

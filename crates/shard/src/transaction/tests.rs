@@ -1,5 +1,6 @@
 //! Tests of workspaces, validation, the transaction table and the lock queue. The simulator tests the protocol.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -181,7 +182,7 @@ async fn claims_are_granted_in_the_order_of_arrival() {
     queue.lock(id(1), keys(&["a"]));
     let (read, first) = (queue.queue_read(keys(&["a"])), queue.queue_reservation(keys(&["a", "b"]), 9 * LEASE));
     let second = queue.queue_reservation(keys(&["b"]), 9 * LEASE);
-    assert!(matches!(read.wait().await, ClaimState::Waiting(age) if !age.is_zero()));
+    assert_matches!(read.wait().await, ClaimState::Waiting(age) if !age.is_zero());
     assert!(queue.try_reserve(keys(&["b"]), LEASE, None).is_none(), "a new transaction passes nobody");
     assert!(queue.try_reserve(keys(&["c"]), LEASE, None).is_some());
 

@@ -1,5 +1,6 @@
 //! Crashes at every step between the journal and sled, and directories with older layouts.
 
+use std::assert_matches;
 use std::fs;
 
 use super::recovery::read_format;
@@ -272,7 +273,7 @@ fn a_newer_layout_is_refused() {
     disk.tree().flush().unwrap();
     drop(disk);
     let error = Recovered::open(&options(&dir), false, false).err().unwrap();
-    assert!(matches!(error, Error::Newer { .. }), "{error}");
+    assert_matches!(error, Error::Newer { .. }, "{error}");
 }
 
 #[test]

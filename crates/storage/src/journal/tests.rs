@@ -1,5 +1,6 @@
 //! Replays files that were cut, damaged or reused. The result must be records without a gap, or an error.
 
+use std::assert_matches;
 use std::fs;
 use std::ops::Range;
 
@@ -50,8 +51,8 @@ fn replayed(dir: &TestDir, held: u64, start: u64) -> Result<Vec<u64>, Error> {
     let mut numbers = Vec::new();
     let last = replay(&dir.data(), Path::new("raft"), held, start, |number, body, _| {
         let found: Vec<_> = changes(body).map(Option::unwrap).collect();
-        assert!(matches!(found[..], [(key, Some(value))] if key == number.to_be_bytes()
-            && value.iter().all(|byte| *byte == number.to_le_bytes()[0])));
+        assert_matches!(found[..], [(key, Some(value))] if key == number.to_be_bytes()
+            && value.iter().all(|byte| *byte == number.to_le_bytes()[0]));
         numbers.push(number);
         Ok(())
     })?;

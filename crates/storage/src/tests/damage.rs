@@ -1,5 +1,7 @@
 //! Damage is noticed and reported with the file and the reason. Damaged bytes are never returned as data.
 
+use std::assert_matches;
+
 use raft::{LogChange, LogStore};
 
 use super::*;
@@ -52,7 +54,7 @@ fn two_processes_cannot_have_one_directory() {
     let dir = TestDir::new();
     let first = dir.open();
     let error = try_open(&dir).err().unwrap();
-    assert!(matches!(error, Error::Locked { .. }), "{error}");
+    assert_matches!(error, Error::Locked { .. }, "{error}");
     assert!(error.to_string().contains(dir.data().to_str().unwrap()), "{error}");
     drop(first);
     assert!(try_open(&dir).is_ok());
@@ -65,7 +67,7 @@ fn a_newer_format_is_refused_and_stays_as_it_is() {
     let text = fs::read_to_string(&path).unwrap().replace("cairn-node 1", "cairn-node 2");
     fs::write(&path, &text).unwrap();
     let error = try_open(&dir).err().unwrap();
-    assert!(matches!(error, Error::Newer { found: 2, known: 1, .. }), "{error}");
+    assert_matches!(error, Error::Newer { found: 2, known: 1, .. }, "{error}");
     assert_eq!(fs::read_to_string(&path).unwrap(), text);
 }
 
@@ -96,7 +98,7 @@ fn a_missing_part_is_not_taken_for_an_empty_one() {
             fs::remove_file(&path).unwrap()
         }
         let error = try_open(&dir).err().unwrap();
-        assert!(matches!(error, Error::Missing { .. }), "{missing}: {error}");
+        assert_matches!(error, Error::Missing { .. }, "{missing}: {error}");
         assert!(error.to_string().contains(missing), "{error}");
     }
     let dir = filled();

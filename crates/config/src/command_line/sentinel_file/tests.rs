@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::ffi::OsString;
 use std::io;
 use std::path::Path;
@@ -86,7 +87,7 @@ fn all_renamed_commands_are_kept_and_scripts_get_a_warning() {
          sentinel client-reconfig-script mymaster /bin/move-address\n"
     );
     let sentinel = file(&text).unwrap().sentinel;
-    assert!(matches!(&sentinel.warnings[..], [only] if only.contains("/bin/move-address: is not run")), "{sentinel:?}");
+    assert_matches!(&sentinel.warnings[..], [only] if only.contains("/bin/move-address: is not run"), "{sentinel:?}");
     let rewritten = String::from_utf8(sentinel.rewritten(text.as_bytes()).unwrap()).unwrap();
     let renames = [("SLAVEOF", "follow"), ("INFO", "facts")].map(|(from, to)| (from.to_owned(), to.to_owned()));
     assert_eq!(file(&rewritten).unwrap().sentinel.masters[0].renames, renames);

@@ -1,5 +1,7 @@
 //! What the metadata group writes, and which versions can read it.
 
+use std::assert_matches;
+
 use topology::{ClusterId, Endpoint, InitialNode, NodeId, ReplicaId, ShardId};
 
 use super::*;
@@ -30,7 +32,7 @@ fn only_what_needs_a_newer_version_says_so() {
     assert_eq!((bump[0], set[0], users[0]), (FIRST_FORMAT, 2, 3));
     for (id, entry) in [(7, bump), (8, set), (9, users)] {
         let decided = state.apply(&entry).unwrap();
-        assert!(matches!(&decided, Some((of, decisions)) if *of == id && decisions[0].is_ok()), "{decided:?}");
+        assert_matches!(&decided, Some((of, decisions)) if *of == id && decisions[0].is_ok());
         assert_eq!(state.apply(&entry), Ok(None), "it was made before");
     }
     let read = MetaState::decode(&state.encode()).unwrap();

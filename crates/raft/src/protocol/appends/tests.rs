@@ -1,6 +1,8 @@
 //! Tests [`Appends`] alone: a channel of requests replaces openraft, and a list of requests to answer replaces the
 //! follower.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use futures_util::FutureExt;
 use tokio::sync::{mpsc, oneshot};
@@ -185,6 +187,6 @@ async fn the_stream_ends_at_the_first_failure() {
     let _second = bench.one(6, 1);
     let conflict = openraft::raft::AppendError::Conflict { log_id: id(4), hint: None };
     assert!(first.send(Ok(Err(conflict))).is_ok());
-    assert!(matches!(bench.answers.next().await, Some(Ok(Err(_)))));
+    assert_matches!(bench.answers.next().await, Some(Ok(Err(_))));
     assert!(bench.answers.next().await.is_none());
 }

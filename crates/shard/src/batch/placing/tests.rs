@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::entry::Item;
 use crate::route::Route;
@@ -113,7 +115,7 @@ fn what_is_large_serves_as_well() {
     staged.read(0, &raw("LLEN a"));
     large.add(&mut staged, ROUTE, Protocol::Resp2);
     assert_eq!(large.place(&mut blocked, vec![2], u64::MAX).due, [2], "nothing is put in front of it");
-    assert!(matches!(large.ops[..], [Op::Item, Op::Blocked(1), Op::Read { .. }]));
+    assert_matches!(large.ops[..], [Op::Item, Op::Blocked(1), Op::Read { .. }]);
     large.ops.pop();
     assert_eq!(commands_of(&mut large), owned(&[(0, &line), (1, "BLPOP a 0")]));
     let mut many = batch(&[&format!("RPUSH a{}", " xxxx".repeat(SCANNED_ARGUMENTS_MAX))]);
@@ -138,7 +140,7 @@ fn a_push_of_many_elements_serves_many() {
     let mut push = batch(&[&format!("RPUSH a{}", " x".repeat(250)), "LPOP a"]);
     push.place(&mut blocked, Vec::new(), u64::MAX);
     assert_eq!(push.blocked().count(), 250);
-    assert!(matches!(push.ops[..], [Op::Item, .., Op::Blocked(250), Op::Item]));
+    assert_matches!(push.ops[..], [Op::Item, .., Op::Blocked(250), Op::Item]);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests every path through the phases of a migration.
 
+use std::assert_matches;
+
 use crate::fixture::{add, meet, node, shard, single, slots};
 use crate::{
     Change, MigrationId, MigrationPhase, MigrationResult, MigrationSide, NewMigration, Outcome, Refusal, ReplicaId,
@@ -95,7 +97,7 @@ fn until_a_migration_is_settled_nothing_else_happens_to_its_slots() {
         Change::FlushSlots { node: node(1) },
     ] {
         let refusal = topology.apply(&change);
-        assert!(matches!(refusal, Err(Refusal::SlotMigrating(_)) | Ok(Outcome::Unchanged)), "{change:?}: {refusal:?}");
+        assert_matches!(refusal, Err(Refusal::SlotMigrating(_)) | Ok(Outcome::Unchanged), "{change:?}: {refusal:?}");
     }
     let number = topology.migrations()[0].number;
     topology.apply(&ends(MigrationResult::Undone("no longer wanted".into()))).unwrap();
