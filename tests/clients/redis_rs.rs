@@ -163,8 +163,8 @@ fn it_logs_in_and_is_told_who_follows() {
     for protocol in PROTOCOLS {
         assert!(connect(server.port, "", 0, protocol).and_then(|mut con| con.get::<_, Typed>("k")).is_err());
         let error = connect(server.port, ":wrong@", 0, protocol).err().expect("a wrong password");
+        assert_eq!(error.code(), Some("WRONGPASS"), "{error}");
         // redis-rs logs in with HELLO in RESP3, and with AUTH in RESP2.
-        assert_eq!(error.code() == Some("WRONGPASS"), protocol == "resp3", "{error}");
         assert_eq!(error.kind() == ErrorKind::AuthenticationFailed, protocol == "resp2", "{error}");
         for login in [":sesame@", "default:sesame@"] {
             let mut connection = connect(server.port, login, 5, protocol).expect("a login");

@@ -143,8 +143,8 @@ impl Server {
 
     /// As [`Self::start`], with another binary.
     pub(crate) fn start_program(program: &'static str, arguments: &[&str]) -> Self {
-        let is_ready = |port| Client::connect(port).run("PING") == wire::Value::Simple("PONG".into());
-        Self::start_where(program, arguments, is_ready)
+        // With `replicaof` it may close the connection, because it starts again at once.
+        Self::start_where(program, arguments, answers)
     }
 
     /// Starts a Cairn with a password.
