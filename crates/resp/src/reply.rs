@@ -171,6 +171,12 @@ impl Reply {
         self.rollback(Mark { length: 0, has_overflowed: false });
     }
 
+    /// Frees the capacity that removed bytes have left behind, for a reply that is kept for a while.
+    pub fn release_spare(&mut self) {
+        const KEPT_BYTES: usize = 4096;
+        self.buffer.shrink_to(KEPT_BYTES.max(2 * self.buffer.len()));
+    }
+
     /// Returns the current end of the buffer, for a later `rollback` or `since`.
     pub const fn mark(&self) -> Mark {
         Mark { length: self.buffer.len(), has_overflowed: self.has_overflowed() }

@@ -317,6 +317,8 @@ impl Evaluation<'_> {
             reply = Reply::new(self.client.protocol);
             reply.overflow();
         }
+        // Only the length counts against the batch, and an error may have replaced a long reply.
+        reply.release_spare();
         self.reply_bytes += reply.len();
         let is_deferred = result.is_err();
         let notices = std::mem::take(&mut self.notices);

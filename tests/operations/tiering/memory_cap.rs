@@ -9,7 +9,7 @@ use crate::harness::nodes::{Nodes, address};
 use crate::harness::server::{UNDER_MEDIUM_RLIMIT, UNDER_SMALL_RLIMIT, free_port};
 use crate::harness::tools::Valkey;
 use crate::harness::trio::Trio;
-use crate::harness::wire::local;
+use crate::harness::wire::{encode, local};
 use crate::harness::{Client, Directory, Server, TIMEOUT, Value, wait_for, wait_within};
 use crate::operations::admin_cli::Admin;
 use crate::replication::replicaof::SOURCE;
@@ -207,6 +207,29 @@ fn many_groups_that_read_a_backlog_at_once_end_no_node() {
         assert_eq!(server.process().ended(), None);
         assert_eq!(client.run("XLEN jobs"), Value::Integer(4000));
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn refused_reads_of_many_groups_keep_no_memory() {
+    let mut server = Server::start_program(UNDER_SMALL_RLIMIT, &LIMIT);
+    let (mut client, body) = (server.client(), "x".repeat(10_000));
+    (0..4000).for_each(|_| write(&mut client, &format!("XADD jobs * body {body}")));
+    let mut readers: Vec<Client> = (0..100).map(|_| server.client()).collect();
+    (0..readers.len()).for_each(|n| write(&mut client, &format!("XGROUP CREATE jobs g{n} 0")));
+    // The first replies fill the memory, because nobody reads them yet. The other reads then share a batch.
+    for (n, reader) in readers.iter_mut().enumerate() {
+        let line = format!("XREADGROUP GROUP g{n} c COUNT 1000 BLOCK 100 STREAMS jobs >");
+        reader.send(&encode(&Vec::from_iter(line.split(' ').map(str::as_bytes)))).expect("it is connected");
+        if n < 10 {
+            write(&mut client, "INCR rounds");
+        }
+    }
+    let is_refused = |reader: &mut Client| reader.reply().is_ok_and(|reply| reply.is_error("OOM"));
+    let refused_count = readers.iter_mut().map(is_refused).filter(|is_refused| *is_refused).count();
+    assert_eq!(server.process().ended(), None);
+    assert!(refused_count > 0, "all replies fit, so the test proves nothing");
+    assert_eq!(client.run("XLEN jobs"), Value::Integer(4000));
 }
 
 #[test]
