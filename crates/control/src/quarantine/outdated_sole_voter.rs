@@ -36,6 +36,21 @@ const TERM_MS: u64 = 100;
 const CLUSTER_TERM_MS: u64 = 1000;
 const CLUSTER_TERM_MAX: u64 = topology::first_term(1) / 10 * 9;
 
+/// The members in the log of a replica that is the only voter; `None` for any other replica.
+pub(crate) async fn stored_members(
+    node: &ControlPlane,
+    store: &DynLogStore,
+    identity: &Identity,
+) -> Option<StoredMembers> {
+    // If the notes name other voters, stale_directory.rs asks those.
+    if node.quarantine.acknowledged.voters(identity.group).len() > 1 {
+        return None;
+    }
+    // Ignore a damaged log here: opening the group reports the damage.
+    let members = StoredMembers::read(store, identity.group).await.ok()?;
+    members.voters().map(|voter| voter.replica).eq([identity.replica]).then_some(members)
+}
+
 /// Returns once the group may be opened, which is never if the directory is outdated. The result is the lowest term that
 /// the replica may use.
 ///
@@ -48,15 +63,10 @@ pub(crate) async fn check_at_start(
     identity: &Identity,
 ) -> io::Result<u64> {
     let (group, local, acknowledged) = (identity.group, identity.replica, &node.quarantine.acknowledged);
-    // If the notes name other voters, stale_directory.rs asks those.
-    if !(node.is_replicated_server() || acknowledged.is_copied(group)) || acknowledged.voters(group).len() > 1 {
+    if !(node.is_replicated_server() || acknowledged.is_copied(group)) {
         return Ok(0);
     }
-    // Ignore a damaged log here: opening the group reports the damage.
-    let Ok(members) = StoredMembers::read(store, group).await else { return Ok(0) };
-    if !members.voters().map(|voter| voter.replica).eq([local]) {
-        return Ok(0);
-    }
+    let Some(members) = stored_members(node, store, identity).await else { return Ok(0) };
     let log = store.load(group)?;
     let last = log.last.max(store.newest_snapshot(group)?.map(|(meta, _)| meta.last));
     // After a power cut with relaxed durability, a learner may be ahead. The quarantine decides about that.
@@ -96,12 +106,7 @@ const fn first_term(now_ms: u64) -> u64 {
 /// If the log cannot be written.
 pub(crate) async fn maybe_skip_terms(node: &ControlPlane, store: &DynLogStore, identity: &Identity) -> io::Result<()> {
     let Identity { group, replica, .. } = *identity;
-    if node.quarantine.acknowledged.voters(group).len() > 1 {
-        return Ok(());
-    }
-    // Ignore a damaged log here: opening the group reports the damage.
-    let Ok(members) = StoredMembers::read(store, group).await else { return Ok(()) };
-    if members.members().count() == 1 || !members.voters().map(|voter| voter.replica).eq([replica]) {
+    if stored_members(node, store, identity).await.is_none_or(|members| members.members().count() == 1) {
         return Ok(());
     }
     let generation = topology::generation_of(store.load(group)?.term().unwrap_or(0));

@@ -176,7 +176,9 @@ async fn replace_if_superseded(
     listed: Option<&InitialMembers>,
 ) -> io::Result<Identity> {
     let group = identity.group;
-    let others = sole_voter::others(node, listed);
+    // The other listed servers may have been removed. `outdated_sole_voter.rs` checks such a replica instead.
+    let is_alone = outdated_sole_voter::stored_members(node, log_store, &identity).await.is_some();
+    let others = if is_alone { Vec::new() } else { sole_voter::others(node, listed) };
     if !decision::check(node, log_store, transport, &identity, &others).await? {
         return Ok(identity);
     }
