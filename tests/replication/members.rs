@@ -99,6 +99,42 @@ fn three_servers_grow_to_five_and_shrink_again() {
 }
 
 #[test]
+fn a_master_starts_after_all_other_initial_members_were_removed() {
+    let (mut trio, _) = trio();
+    let master = trio.leader();
+    let [replaced, removed] = trio.others(master)[..] else { panic!("two followers") };
+    let (admin, successor) = (Admin::of([&trio.nodes[master]]), Server::start(&[]));
+    trio.nodes[replaced].kill();
+    admin.does(&format!("replace {} {}", address(trio.nodes[replaced].port), address(successor.port)));
+    admin.await_well();
+    trio.nodes[removed].kill();
+    admin.does(&format!("remove {} --force", address(trio.nodes[removed].port)));
+    assert_eq!(trio.nodes[master].info("raft_voters"), "1");
+    // The node notes its voters once a second.
+    std::thread::sleep(std::time::Duration::from_secs(3));
+
+    trio.nodes[master].process().signal(rustix::process::Signal::TERM);
+    trio.nodes[master].process().end();
+    trio.nodes[master].restart();
+    let increments = |server: &Server| server.client().run("INCR key") == Value::Integer(2);
+    wait_for("a master", || [&trio.nodes[master], &successor].into_iter().any(increments).then_some(()));
+}
+
+#[test]
+fn two_initial_members_that_remain_both_vote() {
+    let (mut trio, admin) = trio();
+    let master = trio.leader();
+    let removed = trio.others(master)[0];
+    trio.nodes[removed].kill();
+    wait_for("a silent voter", || (!trio.nodes[master].info("raft_silent_voters").is_empty()).then_some(()));
+    let remove = format!("remove {}", address(trio.nodes[removed].port));
+    admin.says(&remove, 1, "Two servers of initial-members both vote");
+    admin.does(&format!("{remove} --force"));
+    wait_for("two voters", || (trio.nodes[master].info("raft_voters") == "2").then_some(()));
+    admin.await_status(5, "2 of 2 nodes answer");
+}
+
+#[test]
 fn the_next_host_answers_for_the_removal_of_the_first() {
     let (trio, admin) = trio();
     let leaving = Server::start(&["--admin-port", &free_port().to_string()]);
