@@ -35,6 +35,8 @@ pub(crate) struct InfoFields {
     pub(crate) learner_count: usize,
     /// The server has `initial-members`, so its shard takes no vote from a Sentinel.
     pub(crate) has_initial_members: bool,
+    /// The server's shard still has its first members. False if the server does not say.
+    pub(crate) has_first_members: bool,
     /// An operator has made the server continue without its shard.
     pub(crate) has_left_shard: bool,
     /// The server has not loaded its data, so its `master_replid` says nothing yet.
@@ -69,6 +71,7 @@ impl InfoFields {
                 "replica_announced" => fields.is_unlisted = value == "0",
                 "raft_role" => fields.votes = value != "learner",
                 "raft_initial_members" => fields.has_initial_members = value != "0",
+                "raft_membership_index" => fields.has_first_members = value == "0",
                 "cairn_master_data_until" => fields.has_left_shard = true,
                 "loading" => fields.is_loading = value != "0",
                 "raft_learners" => fields.learner_count = value.parse().unwrap_or_default(),

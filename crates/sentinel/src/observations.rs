@@ -445,8 +445,8 @@ impl ObservedMaster {
                 server.fields.is_cairn && !server.is_alone() && server.fields.data_id != master.fields.data_id
             };
             // A master that kept its directory would still list the known replicas as members. One that has lost it may
-            // wait for the server of an old `replicaof` line.
-            let is_new = master.has_no_peers() && !master.has_keys();
+            // wait for the server of an old `replicaof` line, or have taken writes since.
+            let is_new = master.has_no_peers() && (master.fields.has_first_members || !master.has_keys());
             let may_have_data = |server: &Server| is_new && server.last_info_ms == 0;
             return self
                 .servers

@@ -234,6 +234,22 @@ fn a_sentinel_that_has_just_started_does_not_choose_an_empty_master() {
 }
 
 #[test]
+fn a_lone_master_with_keys_is_named_at_a_start_only_if_it_has_had_other_members() {
+    for (membership_index, is_withheld) in [(0, true), (7, false)] {
+        let member = |port| Member { host: "10.0.0.1".to_owned(), port };
+        let watched = WatchedMaster { replicas: vec![member(2)], ..WatchedMaster::new(NAME.to_owned(), member(1), 2) };
+        let mut observations = Observations::new("f".repeat(40), vec![watched], 1000);
+        observations.record_broken_link(NAME, &at(2), 1100);
+        let alone = format!(
+            "server_name:cairn\r\nrole:master\r\nmaster_replid:data\r\nraft_voters:1\r\n\
+             raft_membership_index:{membership_index}\r\ndb0:keys=1\r\n"
+        );
+        observations.receive(NAME, &at(1), true, Some(&alone), 1100);
+        assert_eq!(observations.watched(1100).masters[0].is_withheld, is_withheld);
+    }
+}
+
+#[test]
 fn a_master_that_has_become_the_replica_of_a_new_shard_is_not_named() {
     for is_loading in [false, true] {
         let mut observations = observations();

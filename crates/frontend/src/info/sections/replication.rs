@@ -94,6 +94,7 @@ pub(super) fn raft(node: &Service, lines: &mut Lines) {
     lines.add("raft_leader", leader.map_or_else(String::new, |leader| node.control.client_address(leader)));
     lines.add("raft_voters", status.voters.len());
     lines.add("raft_learners", status.learners.len());
+    lines.add("raft_membership_index", status.membership_index);
     lines.add("raft_initial_members", node.config.current().initial_members.len());
     // The voters that run in Sentinels and serve no clients.
     let hidden = status.voters.values().filter(|voter| voter.is_vote_only);
