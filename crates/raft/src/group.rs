@@ -364,7 +364,8 @@ impl Group {
 
     /// Makes these members the voters. They must already be learners or voters. Former voters stay as learners if
     /// `retain` is set, otherwise they leave. This replica must be one of the new voters: to remove a leader, transfer
-    /// its leadership first. A change by one voter takes one entry; others go through joint consensus.
+    /// its leadership first. The change goes through joint consensus only if an old and a new majority can be
+    /// disjoint.
     ///
     /// # Errors
     /// See [`GroupError`]. After `Unknown`, or if leadership is lost, the group may remain in joint consensus

@@ -1,8 +1,8 @@
 //! Decides the next step of a group's leader towards the desired membership. The node calls this function and carries
 //! out the step.
 //!
-//! Learners are added first. When every desired voter is already a voter or has caught up, all voters are changed in
-//! one change. Then undesired members are removed. So a new voter is added before the one that it
+//! Learners are added first. When every desired voter is already a voter or has caught up, all voters are changed
+//! together. Then undesired members are removed. So a new voter is added before the one that it
 //! replaces is removed, and the number of voters is odd before and after the change.
 
 use std::collections::BTreeSet;

@@ -469,7 +469,7 @@ impl RaftLogReader<Types> for Log {
         }
     }
 
-    /// Reads entries for apply. openraft collects the whole stream, so most of the bytes stay in the store.
+    /// Reads entries for apply. openraft holds the whole stream in memory, so it gets stubs for long entries.
     async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = io::Result<Entry>> + Send
     where
         R: RangeBounds<u64> + Clone + Debug + Send,

@@ -224,8 +224,8 @@ impl AsyncRuntime for SeededRuntime {
         time::sleep(LOCAL.try_with(|local| local.real_duration(duration)).unwrap_or(duration))
     }
 
-    /// Sleeps until the node's first shared tick at or after `deadline`, because openraft uses this function for its
-    /// own ticks. Deadlines nearer than [`NEAR`] are not ticks and are not rounded.
+    /// Sleeps until the node's first shared tick at or after `deadline`, so that all groups wake together. Deadlines
+    /// nearer than [`NEAR`] are not rounded.
     fn sleep_until(deadline: LocalInstant) -> time::Sleep {
         let on_the_beat = |local: &TaskState| {
             let real = local.to_real(deadline.0);

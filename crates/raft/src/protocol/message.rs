@@ -176,7 +176,7 @@ pub(crate) enum AppendAnswer {
 
 pub(crate) fn encode_append_answer(answer: AppendAnswer) -> Bytes {
     let mut out = done(1 + 17);
-    // No release sends 1, which stands for a part of the entries.
+    // Code 1 is reserved for a partial success, which no release sends.
     match answer {
         AppendAnswer::Accepted => out.put_u8(0),
         AppendAnswer::Conflict => out.put_u8(2),

@@ -108,7 +108,7 @@ pub(crate) struct Plan {
     pub(crate) crossing: Vec<usize>,
     /// Hosts that lose power while they join: the host, the delay after its MEET, and how long it is off, in ms.
     pub(crate) cut_joiners: Vec<(usize, u64, u64)>,
-    /// If set, every change of voters is interrupted: the leader loses power before it is committed, for this many ms.
+    /// If set, the leader loses power for this many ms during every change of members.
     pub(crate) voter_change_outage_ms: Option<u64>,
     /// If set, the spare host is asked to lead its shard this many ms after the operator has begun to remove it.
     pub(crate) last_failover_ms: Option<u64>,

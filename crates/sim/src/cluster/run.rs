@@ -219,7 +219,7 @@ impl Run {
         }
     }
 
-    /// If the plan says so, cuts the power of a leader in the middle of a change of voters, once per change.
+    /// If the plan says so, cuts the power of a leader in the middle of a change of members, once per change.
     fn undercut(&mut self, probes: &Probes) {
         let Some(ms) = self.plan.voter_change_outage_ms else { return };
         for (host, probe) in invariants::known(probes) {
