@@ -78,14 +78,14 @@ impl Group {
     pub(super) async fn run_timers(self) {
         let (raft, contact) = (&self.inner.raft, &self.inner.server.contact);
         let (mut role, mut may_stand) = (RoleWatch::new(raft.server_metrics()), self.inner.may_stand.subscribe());
-        let mut did_elect = false;
+        let mut elections_enabled = false;
         loop {
             let (leads, has_peers) =
                 (role.seen().state.is_leader(), role.seen().membership_config.nodes().nth(1).is_some());
             let lease_end = contact.lease_end(self.inner.config.lease_length());
             let elects = *may_stand.borrow_and_update() && !leads && lease_end.is_none() && !self.yields_election();
             // Each call wakes openraft.
-            if std::mem::replace(&mut did_elect, elects) != elects {
+            if std::mem::replace(&mut elections_enabled, elects) != elects {
                 raft.runtime_config().elect(elects);
             }
             let next_check = async {
