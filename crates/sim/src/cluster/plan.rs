@@ -109,7 +109,7 @@ pub(crate) struct Plan {
     /// Hosts that lose power while they join: the host, the delay after its MEET, and how long it is off, in ms.
     pub(crate) cut_joiners: Vec<(usize, u64, u64)>,
     /// If set, the leader loses power for this many ms during every change of members.
-    pub(crate) voter_change_outage_ms: Option<u64>,
+    pub(crate) member_change_outage_ms: Option<u64>,
     /// If set, the spare host is asked to lead its shard this many ms after the operator has begun to remove it.
     pub(crate) last_failover_ms: Option<u64>,
     /// The spare host is forgotten just as it stands for election in its shard.
@@ -160,7 +160,7 @@ impl Plan {
             clocks,
             crossing: (1..MEMBERS).filter(|_| random.random_range(0..3) == 0).collect(),
             cut_joiners: Vec::new(),
-            voter_change_outage_ms: Some(seed.of("undercut", 0))
+            member_change_outage_ms: Some(seed.of("undercut", 0))
                 .filter(|&drawn| is_rough && drawn.is_multiple_of(4))
                 .map(|drawn| 1 + drawn / 4 % 2000),
             last_failover_ms: Some(seed.of("last failover", 0))
@@ -192,7 +192,7 @@ impl Plan {
         Self {
             kind: RunKind::Moves,
             cut_joiners: Vec::new(),
-            voter_change_outage_ms: None,
+            member_change_outage_ms: None,
             last_failover_ms: None,
             forgets_candidate: false,
             events: Vec::new(),
@@ -313,8 +313,8 @@ impl fmt::Display for Plan {
         if !self.cut_joiners.is_empty() {
             writeln!(f, "joiners that lose power (after, for): {:?}", self.cut_joiners)?;
         }
-        if let Some(ms) = self.voter_change_outage_ms {
-            writeln!(f, "leaders lose power in the middle of a change of voters, for {ms} ms")?;
+        if let Some(ms) = self.member_change_outage_ms {
+            writeln!(f, "leaders lose power in the middle of a change of members, for {ms} ms")?;
         }
         if let Some(ms) = self.last_failover_ms {
             writeln!(f, "the spare host is asked to lead {ms} ms after its removal has begun")?;

@@ -48,9 +48,9 @@ const RESTORED_AFTER: Duration = Duration::from_secs(6);
 const UNHEARD_FOR: Duration = Duration::from_secs(2);
 /// How long a shard may be unavailable while its leader is gone and the metadata group receives nothing.
 const GAP_MAX: Duration = Duration::from_millis(2500);
-/// How often to poll for a change of voters, in order to interrupt it. Some changes take no longer than two messages
+/// How often to poll for a change of members, in order to interrupt it. Some changes take no longer than two messages
 /// and a sync.
-const VOTER_CHANGE_POLL_EVERY: Duration = Duration::from_millis(1);
+const MEMBER_CHANGE_POLL_EVERY: Duration = Duration::from_millis(1);
 /// How often to check whether the cluster is healthy.
 const HEALTH_CHECK_EVERY: Duration = Duration::from_millis(250);
 
@@ -186,7 +186,7 @@ impl Run {
     async fn follow_plan(&mut self) -> Result<(), String> {
         let start = Instant::now();
         let mut events = self.plan.events.clone().into_iter().peekable();
-        let every = self.plan.voter_change_outage_ms.map_or(CHECK_EVERY, |_| VOTER_CHANGE_POLL_EVERY);
+        let every = self.plan.member_change_outage_ms.map_or(CHECK_EVERY, |_| MEMBER_CHANGE_POLL_EVERY);
         while start.elapsed() < self.plan.length {
             time::sleep(every).await;
             let probes = self.check_invariants()?;
@@ -221,7 +221,7 @@ impl Run {
 
     /// If the plan says so, cuts the power of a leader in the middle of a change of members, once per change.
     fn undercut(&mut self, probes: &Probes) {
-        let Some(ms) = self.plan.voter_change_outage_ms else { return };
+        let Some(ms) = self.plan.member_change_outage_ms else { return };
         for (host, probe) in invariants::known(probes) {
             let meta = std::iter::once((probe.cluster, &probe.meta));
             let groups = meta.chain(probe.replicas.iter().map(|replica| (replica.group, &replica.status)));
