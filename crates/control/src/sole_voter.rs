@@ -7,7 +7,8 @@
 
 use std::io;
 
-use raft::{GroupId, LogStore, PeerAddress, ReplicaId, Status};
+use platform::DynLogStore;
+use raft::{GroupId, LogStore, PeerAddress, ReplicaId, Status, StoredMembers};
 use topology::{ShardId, Topology};
 
 use crate::cluster::stored_topology;
@@ -107,10 +108,25 @@ pub(crate) fn is_alone(node: &ControlPlane) -> bool {
     node.local.manifest().shards.iter().any(|held| held.since == ALONE)
 }
 
+/// The members in the log of a replica that is the only voter; `None` for any other replica.
+pub(crate) async fn stored_members(
+    node: &ControlPlane,
+    store: &DynLogStore,
+    identity: &Identity,
+) -> Option<StoredMembers> {
+    // If the notes name other voters, stale_directory.rs asks those.
+    if node.quarantine.acknowledged.voters(identity.group).len() > 1 {
+        return None;
+    }
+    // Ignore a damaged log here: opening the group reports the damage.
+    let members = StoredMembers::read(store, identity.group).await.ok()?;
+    members.voters().map(|voter| voter.replica).eq([identity.replica]).then_some(members)
+}
+
 /// The nodes that the startup quarantine check asks about this node's replica, in addition to the members in its log.
-/// Empty for a sole voter.
-pub(crate) fn others(node: &ControlPlane, listed: Option<&InitialMembers>) -> Vec<PeerAddress> {
-    if is_alone(node) {
+/// Empty for a sole voter, because the other listed servers may have been removed. `outdated_sole_voter.rs` checks it.
+pub(crate) fn others(node: &ControlPlane, listed: Option<&InitialMembers>, is_sole_voter: bool) -> Vec<PeerAddress> {
+    if is_sole_voter || is_alone(node) {
         return Vec::new();
     }
     listed.map_or_else(Vec::new, InitialMembers::others)

@@ -23,6 +23,7 @@ use crate::lifecycle::Failure;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::messages::{Answer, Identity, Request};
 use crate::peer::request::{ANSWER_WITHIN, ask_each};
+use crate::sole_voter;
 
 /// How long a known copy listens. A leader tries to reach a missing member every second or two.
 const LISTEN_FOR: Duration = Duration::from_secs(4);
@@ -36,23 +37,8 @@ const TERM_MS: u64 = 100;
 const CLUSTER_TERM_MS: u64 = 1000;
 const CLUSTER_TERM_MAX: u64 = topology::first_term(1) / 10 * 9;
 
-/// The members in the log of a replica that is the only voter; `None` for any other replica.
-pub(crate) async fn stored_members(
-    node: &ControlPlane,
-    store: &DynLogStore,
-    identity: &Identity,
-) -> Option<StoredMembers> {
-    // If the notes name other voters, stale_directory.rs asks those.
-    if node.quarantine.acknowledged.voters(identity.group).len() > 1 {
-        return None;
-    }
-    // Ignore a damaged log here: opening the group reports the damage.
-    let members = StoredMembers::read(store, identity.group).await.ok()?;
-    members.voters().map(|voter| voter.replica).eq([identity.replica]).then_some(members)
-}
-
 /// Returns once the group may be opened, which is never if the directory is outdated. The result is the lowest term that
-/// the replica may use.
+/// the replica may use. `members` are those of [`sole_voter::stored_members`].
 ///
 /// # Errors
 /// If the snapshot cannot be read.
@@ -61,17 +47,17 @@ pub(crate) async fn check_at_start(
     store: &DynLogStore,
     transport: &PeerTransport,
     identity: &Identity,
+    members: &StoredMembers,
 ) -> io::Result<u64> {
     let (group, local, acknowledged) = (identity.group, identity.replica, &node.quarantine.acknowledged);
     if !(node.is_replicated_server() || acknowledged.is_copied(group)) {
         return Ok(0);
     }
-    let Some(members) = stored_members(node, store, identity).await else { return Ok(0) };
     let log = store.load(group)?;
     let last = log.last.max(store.newest_snapshot(group)?.map(|(meta, _)| meta.last));
     // After a power cut with relaxed durability, a learner may be ahead. The quarantine decides about that.
     let is_ahead = |answer: &Answer| matches!(answer, Answer::Acknowledged(committed) if *committed > last);
-    let mut is_outdated = !log.may_be_truncated && report(transport, identity, &members).await.iter().any(is_ahead);
+    let mut is_outdated = !log.may_be_truncated && report(transport, identity, members).await.iter().any(is_ahead);
     if !is_outdated && acknowledged.is_copied(group) {
         tracing::info!("the data directory is a copy: waiting a moment for a master that knows later writes");
         let until = Instant::now() + LISTEN_FOR;
@@ -106,7 +92,7 @@ const fn first_term(now_ms: u64) -> u64 {
 /// If the log cannot be written.
 pub(crate) async fn maybe_skip_terms(node: &ControlPlane, store: &DynLogStore, identity: &Identity) -> io::Result<()> {
     let Identity { group, replica, .. } = *identity;
-    if stored_members(node, store, identity).await.is_none_or(|members| members.members().count() == 1) {
+    if sole_voter::stored_members(node, store, identity).await.is_none_or(|members| members.members().count() == 1) {
         return Ok(());
     }
     let generation = topology::generation_of(store.load(group)?.term().unwrap_or(0));

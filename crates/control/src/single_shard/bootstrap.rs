@@ -89,11 +89,15 @@ pub(crate) async fn open_group(
     };
     let (mut end_ms, mut first_term) = (0, 0);
     if is_held {
-        first_term = outdated_sole_voter::check_at_start(node, &log_store, &transport, &identity).await?;
+        let sole = sole_voter::stored_members(node, &log_store, &identity).await;
+        if let Some(members) = &sole {
+            first_term = outdated_sole_voter::check_at_start(node, &log_store, &transport, &identity, members).await?;
+        }
         if listed.is_some() || node.is_peered() {
             end_ms = superseded::wait_unless_current(node, &log_store, &transport, identity.group, &others).await?;
         }
-        identity = replace_if_superseded(node, &log_store, &transport, identity, listed.as_ref()).await?;
+        let asked = sole_voter::others(node, listed.as_ref(), sole.is_some());
+        identity = replace_if_superseded(node, &log_store, &transport, identity, listed.as_ref(), &asked).await?;
     }
     second_master::restore_superseded(node, identity.group);
     // Set the group id BEFORE the log is opened, so that the shard settings that are read from the log also set the
@@ -167,22 +171,20 @@ fn spawn_tasks(
 }
 
 /// Returns the identity of the replica to open: a fresh one if the replica is quarantined and its group continues
-/// without it.
+/// without it. `others` are asked about that, beside the members in its log.
 async fn replace_if_superseded(
     node: &ControlPlane,
     log_store: &DynLogStore,
     transport: &PeerTransport,
     identity: Identity,
     listed: Option<&InitialMembers>,
+    others: &[PeerAddress],
 ) -> io::Result<Identity> {
     let group = identity.group;
-    // The other listed servers may have been removed. `outdated_sole_voter.rs` checks such a replica instead.
-    let is_alone = outdated_sole_voter::stored_members(node, log_store, &identity).await.is_some();
-    let others = if is_alone { Vec::new() } else { sole_voter::others(node, listed) };
-    if !decision::check(node, log_store, transport, &identity, &others).await? {
+    if !decision::check(node, log_store, transport, &identity, others).await? {
         return Ok(identity);
     }
-    let members = match decision::wait_for_decision(node, log_store, transport, &identity, &others).await? {
+    let members = match decision::wait_for_decision(node, log_store, transport, &identity, others).await? {
         QuarantineDecision::Usable => return Ok(identity),
         QuarantineDecision::Superseded(members) => members,
     };
