@@ -124,14 +124,36 @@ fn a_master_starts_after_all_other_initial_members_were_removed() {
 fn two_initial_members_that_remain_both_vote() {
     let (mut trio, admin) = trio();
     let master = trio.leader();
-    let removed = trio.others(master)[0];
+    let [removed, staying] = trio.others(master)[..] else { panic!("two followers") };
     trio.nodes[removed].kill();
     wait_for("a silent voter", || (!trio.nodes[master].info("raft_silent_voters").is_empty()).then_some(()));
     let remove = format!("remove {}", address(trio.nodes[removed].port));
-    admin.says(&remove, 1, "Two servers of initial-members both vote");
+    admin.says(&remove, 1, "unless both are in initial-members");
     admin.does(&format!("{remove} --force"));
-    wait_for("two voters", || (trio.nodes[master].info("raft_voters") == "2").then_some(()));
+    assert_eq!(trio.nodes[master].info("raft_voters"), "2", "the replica keeps its vote throughout");
+    admin.says(&format!("ok-to-stop {}", address(trio.nodes[staying].port)), 5, "too few other voters");
     admin.await_status(5, "2 of 2 nodes answer");
+}
+
+#[test]
+fn a_replica_must_not_stop_while_it_becomes_the_second_voter() {
+    let (mut trio, _) = trio();
+    let master = trio.leader();
+    // The replica does not vote while it copies this.
+    assert_eq!(trio.nodes[master].client().run("SETRANGE large 20000000 x"), Value::Integer(20_000_001));
+    trio.nodes.iter_mut().for_each(Server::kill);
+    Admin::offline().does(&format!("recover --dir {} --force", trio.nodes[master].directory().join("data").display()));
+    trio.nodes[master].restart();
+    let replica = trio.others(master)[0];
+    std::fs::remove_dir_all(trio.nodes[replica].directory().join("data")).expect("the server has created it");
+    trio.nodes[replica].relaunch();
+    let (admin, question) =
+        (Admin::of([&trio.nodes[master]]), format!("ok-to-stop {}", address(trio.nodes[replica].port)));
+    wait_for("the second voter", || {
+        let (code, answer, _) = admin.run(&question);
+        assert_ne!(code, 0, "{answer}");
+        answer.contains("too few other voters").then_some(())
+    });
 }
 
 #[test]

@@ -132,7 +132,7 @@ pub use single_shard::second_master::{
 pub use single_shard::sought::{SoughtServer, forget_former_member, sought_servers};
 pub use single_shard::state::{OpenPort, PeerAccess};
 pub use single_shard::voter_set::{
-    awaits_initial_members, chooses_voters, lost_last_replica, remove_server, until_voters_are_odd,
+    awaits_initial_members, chooses_voters, future_second_voter, lost_last_replica, remove_server, until_voters_are_odd,
 };
 pub use sole_voter::{LocalReplica, LocalReplicas, StoredCluster};
 pub use start::run;

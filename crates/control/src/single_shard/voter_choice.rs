@@ -9,6 +9,8 @@
 //!
 //! A lost server stays a voter unless a live member can replace it. A vote-only member votes only if the number of
 //! servers is even. A shard grows to at most [`VOTERS_MAX`] voters; further servers are learners.
+//!
+//! The table does not apply while all members are in `initial-members`, because those all vote.
 
 use std::collections::BTreeSet;
 
@@ -53,8 +55,7 @@ impl MemberState {
 
 /// Chooses the replicas that should be voters. Their number is odd.
 pub(crate) fn voters(seen: &[MemberState]) -> BTreeSet<ReplicaId> {
-    // Ignore learners that are lost.
-    let mut order: Vec<MemberState> = seen.iter().filter(|one| !one.is_lost || !one.is_learner).copied().collect();
+    let mut order: Vec<MemberState> = candidates(seen).collect();
     order.sort_unstable();
     let servers = order.iter().filter(|one| !one.is_vote_only).count();
     // `initial-members` may have listed more.
@@ -68,6 +69,16 @@ pub(crate) fn voters(seen: &[MemberState]) -> BTreeSet<ReplicaId> {
     // Keep at most one vote-only member.
     order.retain(|one| !one.is_vote_only || !std::mem::replace(&mut has_vote_only_member, true));
     order.into_iter().take(voter_count).map(|one| one.replica).collect()
+}
+
+/// The voters of a shard in which every member votes.
+pub(crate) fn all_voters(seen: &[MemberState]) -> BTreeSet<ReplicaId> {
+    candidates(seen).map(|one| one.replica).collect()
+}
+
+/// All members except the learners that are lost.
+fn candidates(seen: &[MemberState]) -> impl Iterator<Item = MemberState> {
+    seen.iter().filter(|one| !one.is_lost || !one.is_learner).copied()
 }
 
 /// Whether a new vote-only member would get a vote.

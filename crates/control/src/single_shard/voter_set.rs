@@ -20,7 +20,7 @@ use crate::failover::successor::choose_successor;
 use crate::identity::single_process;
 use crate::not_done::NotDone;
 use crate::single_shard::state::VoterSet;
-use crate::single_shard::voter_choice::{MemberState, voters};
+use crate::single_shard::voter_choice::{MemberState, all_voters, voters};
 
 /// The pause between two checks.
 const POLL_EVERY: Duration = Duration::from_millis(250);
@@ -180,31 +180,9 @@ async fn take_step(node: &ControlPlane, group: &Group, status: &Status, local: M
         return report("changing the address of this server", group.set_member(local)).await;
     }
     let seen = inspect_members(node, group);
-    let all: Vec<MemberState> = seen.iter().map(|(_, of)| *of).collect();
-    let voters = voters(&all);
-    let replica = |(member, of): &(Member, MemberState)| {
-        let is = match (status.voters.contains_key(&of.replica), status.learners.contains_key(&of.replica)) {
-            (true, _) => Standing::Voter,
-            (false, true) => Standing::Learner,
-            (false, false) => Standing::Absent,
-        };
-        let wanted = match of {
-            _ if voters.contains(&of.replica) => Standing::Voter,
-            // Remove these non-voters: a vote-only member that does not vote only wastes memory, and a lost member can
-            // ask to join again.
-            MemberState { is_vote_only: true, .. } | MemberState { is_lost: true, .. } => Standing::Absent,
-            _ => Standing::Learner,
-        };
-        let id = topology::ReplicaId(of.replica.0);
-        topology::Replica { id, node: topology::NodeId(member.node.0), hidden: of.is_vote_only, is, wanted }
-    };
-    let replicas: Vec<topology::Replica> = seen.iter().map(replica).collect();
-    let ids = |members: &BTreeMap<ReplicaId, Member>| members.keys().map(|id| topology::ReplicaId(id.0)).collect();
-    let caught_up = status.caught_up.iter().map(|id| topology::ReplicaId(id.0)).collect();
-    let members = Members { voters: ids(&status.voters), learners: ids(&status.learners), caught_up };
     let raft_ids = |ids: BTreeSet<topology::ReplicaId>| ids.into_iter().map(|id| ReplicaId(id.0)).collect();
     let is_new = |id: topology::NodeId| status.voters.values().all(|voter| voter.node.0 != id.0);
-    match next_step(&replicas, &members) {
+    match choose_step(node, status, &seen) {
         Some(MemberStep::AddLearner(_, new)) if is_outvoted(&node.home()) && is_new(new) => (),
         Some(MemberStep::AddLearner(id, _)) => {
             let Some((member, _)) = seen.iter().find(|(_, of)| of.replica.0 == id.0) else { return };
@@ -226,6 +204,38 @@ async fn take_step(node: &ControlPlane, group: &Group, status: &Status, local: M
         // There is no topology in which to confirm the membership.
         Some(MemberStep::Confirm) | None => (),
     }
+}
+
+/// The next change towards the voters that `seen` should have.
+fn choose_step(node: &ControlPlane, status: &Status, seen: &[(Member, MemberState)]) -> Option<MemberStep> {
+    let all: Vec<MemberState> = seen.iter().map(|(_, of)| *of).collect();
+    let do_all_vote = are_initial_members(node, seen.iter().map(|(member, _)| member));
+    let voters = if do_all_vote { all_voters(&all) } else { voters(&all) };
+    // `next_step` only makes odd numbers of voters.
+    let is_ready = |id| status.voters.contains_key(id) || status.caught_up.contains(id);
+    if do_all_vote && !voters.iter().eq(status.voters.keys()) && voters.iter().all(is_ready) {
+        return Some(MemberStep::ChangeVoters(voters.iter().map(|id| topology::ReplicaId(id.0)).collect()));
+    }
+    let replica = |(member, of): &(Member, MemberState)| {
+        let is = match (status.voters.contains_key(&of.replica), status.learners.contains_key(&of.replica)) {
+            (true, _) => Standing::Voter,
+            (false, true) => Standing::Learner,
+            (false, false) => Standing::Absent,
+        };
+        let wanted = match of {
+            _ if voters.contains(&of.replica) => Standing::Voter,
+            // Remove these non-voters: a vote-only member that does not vote only wastes memory, and a lost member can
+            // ask to join again.
+            MemberState { is_vote_only: true, .. } | MemberState { is_lost: true, .. } => Standing::Absent,
+            _ => Standing::Learner,
+        };
+        let id = topology::ReplicaId(of.replica.0);
+        topology::Replica { id, node: topology::NodeId(member.node.0), hidden: of.is_vote_only, is, wanted }
+    };
+    let replicas: Vec<topology::Replica> = seen.iter().map(replica).collect();
+    let ids = |members: &BTreeMap<ReplicaId, Member>| members.keys().map(|id| topology::ReplicaId(id.0)).collect();
+    let caught_up = status.caught_up.iter().map(|id| topology::ReplicaId(id.0)).collect();
+    next_step(&replicas, &Members { voters: ids(&status.voters), learners: ids(&status.learners), caught_up })
 }
 
 /// On the leader: makes sure that a member votes, so that leadership can be transferred to it.
@@ -260,18 +270,34 @@ pub(crate) async fn grant_vote(node: &ControlPlane, led: &Replica, to: ReplicaId
 /// Whether this module chooses the voters. A shard of `initial-members` keeps them until it gets other members.
 pub fn chooses_voters(node: &ControlPlane) -> bool {
     let Some(shard) = node.single_shard() else { return false };
-    let has_changed = || {
-        let (settings, status) = (node.config.current(), node.home().status());
-        let is_listed = |member: &Member| {
-            let mut listed = settings.initial_members.iter();
-            listed.any(|listed| hostport::join_bare(&listed.host, listed.port) == member.client_address)
+    node.is_peered() || {
+        let status = node.home().status();
+        let is_changing = || {
+            let voter_set = shard.voter_set.lock();
+            !voter_set.applicants.is_empty() || !voter_set.leaving.is_empty()
         };
-        let voter_set = shard.voter_set.lock();
-        !voter_set.applicants.is_empty()
-            || !voter_set.leaving.is_empty()
-            || !status.voters.values().chain(status.learners.values()).all(is_listed)
+        node.process.member_index.is_some()
+            && (is_changing() || !are_initial_members(node, status.voters.values().chain(status.learners.values())))
+    }
+}
+
+/// Whether this server lists all these members in `initial-members`. They all vote then, even two or four.
+fn are_initial_members<'a>(node: &ControlPlane, mut members: impl Iterator<Item = &'a Member>) -> bool {
+    let settings = node.config.current();
+    let is_listed = |member: &Member| {
+        let mut listed = settings.initial_members.iter();
+        listed.any(|listed| hostport::join_bare(&listed.host, listed.port) == member.client_address)
     };
-    node.is_peered() || node.process.member_index.is_some() && has_changed()
+    !node.is_peered() && members.all(is_listed)
+}
+
+/// On a sole voter: its only replica, if that will vote as soon as it has caught up. The shard then needs both.
+pub fn future_second_voter(node: &ControlPlane) -> Option<raft::NodeId> {
+    node.single_shard()?;
+    let status = node.home().status();
+    let is_pair = status.leads_alone() && status.learners.len() == 1;
+    let do_both_vote = is_pair && are_initial_members(node, status.voters.values().chain(status.learners.values()));
+    status.learners.values().next().filter(|_| do_both_vote).map(|learner| learner.node)
 }
 
 /// On a leader without other members: the client address of the replica that it has removed because it was silent.

@@ -39,9 +39,8 @@ pub(super) async fn remove(node: &Service, request: NodeRequest) -> CallResult {
     let others = cluster.nodes.iter().filter(|other| other.answers).count();
     if others < 3 && !request.force {
         return Err(ErrorLine::err(format!(
-            "Only {others} other nodes answer, so the shard could not fail over until a third one or a Sentinel joins. \
-             Two servers of initial-members both vote, so the loss of either would stop it. \
-             Otherwise the master would be the only voter: start or add a node first, or use --force"
+            "Only {others} other nodes answer, so the shard could not fail over: start or add a node first, or use --force. \
+             Of two remaining servers, the master would be the only voter, unless both are in initial-members"
         )));
     }
     forget(node, leaving, request.dry_run).await.map(step)

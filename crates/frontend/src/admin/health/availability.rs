@@ -17,6 +17,7 @@ pub(in crate::admin) enum Need {
     SuccessorLacksReplicas,
     AllReplicas,
     NoSuccessor,
+    SecondVoter,
 }
 
 impl Need {
@@ -27,6 +28,7 @@ impl Need {
             Self::SuccessorLacksReplicas => "min-replicas-to-write there needs more replicas than a failover leaves",
             Self::AllReplicas => "min-replicas-to-write needs all of its replicas",
             Self::NoSuccessor => "all of its replicas have priority 0 or cluster-replica-no-failover, or differ",
+            Self::SecondVoter => "its only replica is in initial-members, and will be its second voter",
         }
     }
 }
@@ -51,6 +53,9 @@ pub(in crate::admin) fn needed_nodes(node: &Service, replica: &Arc<Replica>) -> 
         }
         let why = Need::SuccessorLacksReplicas;
         return required.filter(|required| may_lead && *required > left_count).map(|_| (vec![leader.node], why));
+    }
+    if let Some(learner) = control::future_second_voter(&node.control) {
+        return Some((vec![learner], Need::SecondVoter));
     }
     if required.is_some_and(|required| node.good_replica_count(replica) == required) {
         let others = status.voters.values().chain(status.learners.values()).filter(is_other);
@@ -92,6 +97,7 @@ pub(super) fn of_availability(node: &Service, replica: &Arc<Replica>) -> Option<
         let advice = match why {
             _ if is_paused(node) => "wait, or send CLIENT UNPAUSE",
             Need::NoSuccessor if replica.shard.checks.is_disputed() => "follow the advice for the copies that differ",
+            Need::SecondVoter => "start the other initial-members with an empty dir, or add a third server",
             _ => "change that setting, or add a replica",
         };
         Problem { allows_restart: true, ..problem("member", text, advice) }
