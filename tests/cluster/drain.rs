@@ -77,3 +77,19 @@ fn a_dead_master_without_slots_is_replaced() {
     wait_for("its start", || (admin.run(&format!("{replace} --no-wait")).0 == 0).then_some(()));
     admin.await_well();
 }
+
+#[test]
+fn a_cluster_of_two_nodes_is_at_risk_until_a_third_one_joins() {
+    let mut nodes = Nodes::create_with(3, 0, &["admin-port FREE-PORT"]);
+    let admin = Admin::of(&nodes.list[..2]);
+    admin.await_well();
+    let remove = format!("remove {}", address(nodes.list[2].port));
+    admin.says(&remove, 1, "keeps no hidden replicas");
+    admin.does(&format!("{remove} --force"));
+    admin.await_status(5, "is one of only two nodes");
+    nodes.add();
+    nodes.await_answers();
+    let join = format!("join {}", address(nodes.list[3].port));
+    wait_for("the third node", || (admin.run(&join).0 == 0).then_some(()));
+    admin.await_well();
+}

@@ -127,10 +127,9 @@ pub(crate) async fn drain(node: &Service, kind: OperationKind, request: NodeRequ
     let others =
         cluster.nodes.iter().filter(|other| other.id != leaving.id && other.answers && !other.is_draining).count();
     if others < known.replication_factor().into() && !request.force {
-        let loss =
-            if others < 3 { ", and after a removal a shard without a replica would have a single copy" } else { "" };
+        let loss = if others < 3 { ". A cluster of fewer than three nodes keeps no hidden replicas" } else { "" };
         return Err(ErrorLine::err(format!(
-            "Only {others} other nodes answer, so the next failure would cost a majority{loss}: start or add a node first, or use --force"
+            "Only {others} other nodes answer, so the next failure would cost a majority: start or add a node first, or use --force{loss}"
         )));
     }
     let id = id_and_home_shard(&known, leaving)?.0;

@@ -81,6 +81,7 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
     }
     found.extend(of_tls_files(node));
     found.extend(of_missing_replicas(node));
+    found.extend(of_two_nodes(node));
     found.extend(of_former_secret(node));
     if leads && !node.config.users().has_writer() {
         let closed = problem("member", "has no user that may write".to_owned(), "allow one with ACL SETUSER");
@@ -112,6 +113,14 @@ fn of_missing_replicas(node: &Service) -> Option<Problem> {
         None => return None,
     };
     Some(Problem { allows_restart: true, ..problem("member", text, advice) })
+}
+
+/// A group has an odd number of voters, so two nodes give each shard only one. The metadata group's leader reports it.
+fn of_two_nodes(node: &Service) -> Option<Problem> {
+    let cluster = node.control.cluster().filter(|cluster| cluster.meta().is_some_and(|meta| meta.status().leads()))?;
+    cluster.topology().filter(|topology| topology.staying_count() == 2 && topology.replication_factor() > 1)?;
+    let text = "is one of only two nodes, so each shard has one voter, and cannot fail over".to_owned();
+    Some(Problem { allows_restart: true, ..problem("member", text, "add a third node") })
 }
 
 fn of_rival(node: &Service) -> Option<Problem> {
