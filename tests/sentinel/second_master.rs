@@ -184,6 +184,14 @@ fn a_member_that_returns_empty_at_once_acknowledges_no_write() {
 }
 
 #[test]
+fn a_server_that_starts_empty_is_not_ok_while_it_holds_writes() {
+    let started = std::time::Instant::now();
+    let server = Server::start(&["--masterauth", "shared", "--admin-port", &free_port().to_string()]);
+    Admin::of([&server]).await_status(0, "has no replicas");
+    assert!(started.elapsed().as_secs() >= 1);
+}
+
+#[test]
 fn a_superseded_server_saves_the_writes_that_it_has_acknowledged_before_it_joins() {
     let mut trio = Trio::start(&[]);
     wait_for("three voters", || trio.all_vote().then_some(()));

@@ -1,6 +1,7 @@
 //! The cluster status that the admin API shows: what this node knows, completed by each node's own report.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use admin_api::{Cluster, Node, Operation, Question, Replica, Shard};
 use config::Member;
@@ -20,9 +21,14 @@ const LOADS_ALONE: &str = "LOADING This server loads its data: wait. Its log sho
 const WAITS_FOR_SPACE: &str =
     "LOADING This node cannot load its data, because it cannot write its cold values to the disk: free space there";
 const REMOVED: &str = "ERR This node was removed from its cluster: stop it, and ask another one";
+const HELD_POLL_EVERY: Duration = Duration::from_millis(50);
 
 /// Asks all nodes for their reports, and merges them into the cluster status. The history records it.
 pub(crate) async fn cluster_status(node: &Service) -> CallResult<Cluster> {
+    // Such a server holds the commands of its clients too, and may be superseded in a moment.
+    while control::may_have_lost_directory(&node.control) {
+        tokio::time::sleep(HELD_POLL_EVERY).await;
+    }
     let began_ms = node.clock.wall_ms();
     // A node that is cut off still reports what it knows, and says that it is cut off.
     let barrier =
