@@ -103,6 +103,16 @@ fn master(servers: &[Server]) -> usize {
 }
 
 #[test]
+fn a_lone_server_is_named_by_its_current_port() {
+    let mut server = Server::start(&["--admin-port", &free_port().to_string()]);
+    server.kill();
+    server.move_away();
+    let admin = Admin::of([&server]);
+    admin.await_well();
+    assert_eq!(admin.json("status")["nodes"][0]["address"], address(server.port));
+}
+
+#[test]
 fn the_log_and_the_status_warn_about_the_configuration() {
     const RELAXED: &str = "durability is relaxed: appendonly yes with appendfsync everysec acknowledges writes before";
     let flags = format!("--admin-port {} --appendonly yes --appendfsync everysec --oom-score-adj yes", free_port());

@@ -158,6 +158,9 @@ impl ControlPlane {
         if self.cluster().is_some() {
             return known;
         }
+        // Nothing renews the stored address of a server without peers, whose directory may come from another port.
+        let is_alone = member.node == self.id() && member.peer_address.is_empty();
+        let known = overridden(known, "", if is_alone { self.config.current().client_port() } else { 0 });
         let Profile { host, port, .. } = self.profile(member.node);
         overridden(known, &host, port)
     }
