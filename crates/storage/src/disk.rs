@@ -122,6 +122,11 @@ impl Disk {
         &self.reserve
     }
 
+    /// A flag that is set if another program seems to have truncated sled's file.
+    pub(crate) fn sled_truncation(&self) -> Arc<AtomicBool> {
+        self.sled.may_be_truncated()
+    }
+
     /// A flag that is true while sled applies a large batch.
     pub(crate) fn has_large(&self) -> Arc<AtomicBool> {
         self.sled.has_large()

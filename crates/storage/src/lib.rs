@@ -167,6 +167,7 @@ mod snapshot;
 mod spill;
 mod store;
 mod trial;
+mod truncation;
 mod watchdog;
 mod writer;
 

@@ -15,8 +15,9 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::journal::{self, Record};
 use crate::keys;
-use crate::reserve::Reserve;
+use crate::reserve::{Reserve, now};
 use crate::trial::{self, CopyRequest};
+use crate::truncation::TruncationWatch;
 
 /// The capacity of the sled thread's queue, measured in [`UnappliedRecords::cost_bytes`]. It absorbs the writes of a
 /// busy node during one sync.
@@ -208,6 +209,8 @@ struct Shared {
     done: Condvar,
     /// True while the queue has a large batch; there is at most one. Changed only under the lock of `state`.
     has_large: Arc<AtomicBool>,
+    /// Set at each sign that another program has truncated sled's file. The watchdog clears it.
+    may_be_truncated: Arc<AtomicBool>,
 }
 
 impl Shared {
@@ -304,6 +307,11 @@ impl SledThread {
         Arc::clone(&self.shared.has_large)
     }
 
+    /// A flag that this thread sets if another program seems to have truncated sled's file.
+    pub(crate) fn may_be_truncated(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.shared.may_be_truncated)
+    }
+
     /// Whether a requested sync is still running.
     pub(crate) fn is_syncing(&self) -> bool {
         self.shared.state.lock().is_syncing
@@ -349,6 +357,13 @@ fn result(state: &JobQueue) -> io::Result<()> {
 fn run(shared: &Shared, db: &sled::Db, file: &File, start: u64, reserve: &Reserve) {
     let mut state = shared.state.lock();
     let mut idle_count = 0;
+    let mut truncation = TruncationWatch::new(now());
+    let look = |truncation: &mut TruncationWatch| {
+        // A trial also reports a file that cannot be read.
+        if truncation.has_sign(file, now()).unwrap_or(true) {
+            shared.may_be_truncated.store(true, Ordering::Relaxed);
+        }
+    };
     loop {
         let is_closing = state.is_closing;
         let job = match state.jobs.front_mut() {
@@ -361,7 +376,10 @@ fn run(shared: &Shared, db: &sled::Db, file: &File, start: u64, reserve: &Reserv
                 let pause = if idle_count < REFILLS_SOON { REFILL_SOON_AFTER } else { REFILL_AFTER };
                 if shared.work.wait_for(&mut state, pause).timed_out() {
                     idle_count = idle_count.saturating_add(1);
-                    MutexGuard::unlocked(&mut state, || reserve.refill());
+                    MutexGuard::unlocked(&mut state, || {
+                        look(&mut truncation);
+                        reserve.refill();
+                    });
                 }
                 continue;
             }
@@ -374,9 +392,11 @@ fn run(shared: &Shared, db: &sled::Db, file: &File, start: u64, reserve: &Reserv
             Job::Sync => (0, true),
             Job::Copy(_) => (0, false),
         };
+        look(&mut truncation);
         // After a failure no job is retried and no later job runs, because after a failed sync the kernel may have
         // dropped the pages and report success the next time.
         let done = if has_failed { Ok(()) } else { work(job, db, file, start, reserve) };
+        truncation.record_job(cost_bytes, now());
         state = shared.state.lock();
         if let Err(error) = done {
             state.failed.get_or_insert_with(|| (error.kind(), error.to_string()));

@@ -62,6 +62,8 @@ pub(crate) struct Shared {
     pub(crate) invalidations: AtomicU64,
     pub(crate) health: DiskHealth,
     pub(crate) samples: Arc<Samples>,
+    /// Whether sled's file has shown a sign of a truncation (truncation.rs) since the watchdog's last check.
+    pub(crate) may_sled_be_truncated: Arc<AtomicBool>,
     pub(crate) watchdog: OnceLock<Watchdog>,
     pub(crate) damage: KnownDamage,
     /// Gets the duration of each round that syncs.

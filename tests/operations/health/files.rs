@@ -130,6 +130,22 @@ fn truncated_files_are_noticed_without_a_check() {
 }
 
 #[test]
+fn a_partly_truncated_log_store_is_noticed_while_clients_write() {
+    let (server, admin) = alone("");
+    let (mut client, path) = (server.client(), data(&server).join("raft/db"));
+    let mut push = || assert!(matches!(client.call(&[b"RPUSH", b"list", &[1; 700]]), Value::Integer(_)));
+    let length = || fs::metadata(&path).unwrap().len();
+    wait_for("three segments", || {
+        (0..100).for_each(|_| push());
+        (length() > 1_200_000).then_some(())
+    });
+    File::options().write(true).open(&path).unwrap().set_len(length() / 2).unwrap();
+    // These writes extend the file again.
+    wait_for("a refusal", || client.run("INCR count").is_error("MISCONF The files").then_some(()));
+    admin.await_status(6, "could not start again");
+}
+
+#[test]
 fn files_with_an_overwritten_head_are_noticed_without_a_check() {
     let overwrite = |path: PathBuf| File::options().write(true).open(path).unwrap().write_all(&[0xa5; 100]).unwrap();
     let (mut server, admin) = alone("");

@@ -8,8 +8,9 @@ use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use raft::GroupId;
+use raft::{GroupId, IndexVerdict};
 
 use super::expected_snapshot;
 use super::verifier::SledVerifier;
@@ -34,7 +35,7 @@ pub(super) struct FileWatch {
     was_sled_touched: bool,
 }
 
-/// What shows a foreign write to sled's files. The length of `db` does not: sled shortens and extends that file itself.
+/// What shows a foreign write to sled's files. The length of `db` changes too quickly, so truncation.rs watches it.
 #[derive(Clone, Copy)]
 struct SledSigns {
     is_empty: bool,
@@ -96,10 +97,10 @@ impl FileWatch {
         if has_shrunk(&self.dir.join("marks")) {
             let _stopping = shared.queue.push(Work::Refresh);
         }
-        let is_touched = self.is_sled_touched();
+        let is_touched = self.is_sled_touched() | shared.may_sled_be_truncated.swap(false, Ordering::Relaxed);
         if is_touched || self.was_sled_touched {
             let _stopping = shared.queue.push(Work::Refresh);
-            verifier.request(Box::new(drop));
+            verifier.request(Box::new(warn_if_unverified));
         }
         self.was_sled_touched = is_touched;
         self.check_snapshots(shared, &before);
@@ -135,6 +136,12 @@ impl FileWatch {
                 shared.damage.record_snapshot(group, &error.into());
             }
         }
+    }
+}
+
+fn warn_if_unverified(verdict: IndexVerdict) {
+    if let IndexVerdict::Skipped(why) | IndexVerdict::Failed(why) = verdict {
+        tracing::warn!("another program may have changed raft/db, which could not be verified: {why}");
     }
 }
 
