@@ -2,6 +2,7 @@
 
 mod copies;
 mod files;
+mod one_way_cut;
 mod promise;
 
 use std::fs::{self, File};

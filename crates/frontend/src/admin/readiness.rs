@@ -51,6 +51,16 @@ fn lacks_read_points(node: &Service) -> bool {
         && status.leader.as_ref().is_some_and(is_interim)
 }
 
+/// Whether the leaders of this node's shards reach it, but it reaches none of them. It can then neither confirm a read
+/// nor forward a command.
+fn reaches_no_leader(node: &Service) -> bool {
+    let unreached = node.control.unreached_nodes();
+    let replicas = node.control.replicas();
+    let working = replicas.iter().filter(|replica| replica.is_in_touch());
+    let leaders: Vec<_> = working.filter_map(|replica| replica.status().leader).collect();
+    !leaders.is_empty() && leaders.iter().all(|leader| unreached.contains(&leader.node))
+}
+
 /// Checks that clients of this node get some data. The error says what the node waits for.
 pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
     let missing = node.control.cluster().map(control::Cluster::missing_members).unwrap_or_default();
@@ -82,6 +92,7 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
         _ if home.is_building_indexes() && home.shard.data.is_loading_snapshot() => "a snapshot is being loaded",
         _ if home.is_building_indexes() => "the search indexes are being built",
         _ if why_no_connections(node).is_some() => "this node accepts no more connections",
+        _ if reaches_no_leader(node) => "this node cannot connect to the masters of its shards",
         None if node.control.is_cut_off() => "no other node of the cluster answers",
         // Without `initial-members`, the operator forms the cluster from nodes that are ready.
         Some((0, _)) if !node.config.current().initial_members.is_empty() => "the cluster is being formed",
