@@ -113,6 +113,12 @@ fn a_lone_server_is_named_by_its_current_port() {
 }
 
 #[test]
+fn a_lone_server_does_not_join_itself() {
+    let server = Server::start(&["--admin-port", &free_port().to_string()]);
+    Admin::of([&server]).says(&format!("join {}", address(server.port)), 1, "name a member of the shard with --host");
+}
+
+#[test]
 fn the_log_and_the_status_warn_about_the_configuration() {
     const RELAXED: &str = "durability is relaxed: appendonly yes with appendfsync everysec acknowledges writes before";
     let flags = format!("--admin-port {} --appendonly yes --appendfsync everysec --oom-score-adj yes", free_port());

@@ -85,7 +85,12 @@ fn master(cluster: &Cluster) -> CallResult<&Node> {
 async fn add(node: &Service, cluster: &Cluster, address: &str, dry_run: bool) -> CallResult<String> {
     let master = &master(cluster)?.address;
     let is_member = cluster.nodes.iter().any(|known| known.answers && known.address == address);
-    if cluster.mode == "standalone" && !is_member {
+    if cluster.mode == "standalone" && is_member {
+        return Err(ErrorLine::err(format!(
+            "{address} has answered itself, and is alone: name a member of the shard with --host"
+        )));
+    }
+    if cluster.mode == "standalone" {
         // A lone server does not know at which address others reach it.
         return Err(ErrorLine::err(format!(
             "This server is alone: send {address} REPLICAOF with this server's address"
