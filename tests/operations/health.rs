@@ -17,8 +17,9 @@ use super::limits::headroom::cap_tightly;
 use super::metrics::page;
 use crate::harness::nodes::{FREE_PORT, Nodes, address};
 use crate::harness::server::{CAIRN, FILE, Process, answers, free_port};
+use crate::harness::tools::released;
 use crate::harness::trio::Trio;
-use crate::harness::{Client, Directory, Server, TIMEOUT, Value, wait_for, wire};
+use crate::harness::{Client, Directory, Server, TIMEOUT, Value, skip, wait_for, wire};
 use crate::sentinel::promotion::wipe;
 
 fn trio() -> (Trio, Admin) {
@@ -73,6 +74,41 @@ fn refused_writes_and_a_refused_login_are_problems() {
     let master = Server::start_with_password("secret", &[]);
     assert_eq!(server.client().run(&format!("REPLICAOF 127.0.0.1 {}", master.port)), Value::ok());
     admin.await_status(6, &format!("cannot replicate from {}", address(master.port)));
+}
+
+#[test]
+fn a_node_that_pauses_all_clients_is_not_ready_and_says_so() {
+    let (server, admin) = alone("");
+    let http_port = port_of(&server, "http-port");
+    assert_eq!(server.client().run("CLIENT PAUSE 30000 ALL"), Value::ok());
+    assert!(page(http_port, "/readyz").1.contains("CLIENT PAUSE holds all commands"));
+    admin.says("status", 6, "after CLIENT PAUSE");
+}
+
+#[test]
+#[ignore = "needs the previous release"]
+fn the_next_host_answers_if_the_first_one_holds_the_request() {
+    let Some(old) = released() else {
+        return skip("previous-release", "its server was not built, because this checkout lacks its commit");
+    };
+    let paused = Server::start_program(old, &["--admin-port", &free_port().to_string()]);
+    let (answering, _) = alone("");
+    assert_eq!(answering.client().run("SET key 1"), Value::ok());
+    let admin = Admin::of([&paused, &answering]);
+    assert_eq!(paused.client().run("CLIENT PAUSE 50000 ALL"), Value::ok());
+    admin.says("status", 0, "keys: 1");
+}
+
+#[test]
+fn ok_to_stop_notes_that_a_node_could_not_start_again() {
+    let (mut trio, admin) = trio();
+    let file = trio.nodes[1].directory().join(FILE);
+    fs::write(&file, "").unwrap();
+    trio.nodes[1].kill();
+    trio.nodes[1].restart();
+    admin.await_well();
+    fs::write(&file, "no-such-directive 1\n").unwrap();
+    admin.says(&format!("ok-to-stop {}", address(trio.nodes[1].port)), 0, "note: it could not start again");
 }
 
 #[test]

@@ -236,7 +236,7 @@ impl Operator {
         let reasons = admin_api::needed_for_majority(cluster, node);
         let result = serde_json::json!({ "node": node.address, "ok": reasons.is_empty(), "reasons": reasons });
         self.print(&result, |_| match &reasons[..] {
-            [] => format!("OK: {} may stop", node.address),
+            [] => format!("OK: {} may stop{}", node.address, show::notes_on(node)),
             _ => format!("NO: {} must keep running\n- {}", node.address, reasons.join("\n- ")),
         });
         Ok(if reasons.is_empty() { 0 } else { AT_RISK })

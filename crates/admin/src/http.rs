@@ -3,7 +3,7 @@
 //! - `GET /metrics` returns the numbers of INFO for Prometheus. It needs no login and shows no names of keys or users.
 //! - `GET /healthz` returns 200 while the process works.
 //! - `GET /readyz` returns 200 while clients of the node get some data, and 503 otherwise.
-//! - `GET /startupz` returns 200 if the node is ready and any one node may stop, and 503 otherwise.
+//! - `GET /startupz` returns 200 if the node is ready and no majority depends on one node, and 503 otherwise.
 //! - `GET /` returns the console, which consists of static files and contains no data.
 //! - `POST /api/<call>`, such as `/api/status`, runs a call of the console and returns JSON. The login is in the
 //!   `authorization` header; there are no cookies.

@@ -38,7 +38,7 @@ pub trait Host: Send + Sync + 'static {
     fn is_serving(&self) -> bool;
     /// Checks that clients of the node get some data. The error says what the node waits for.
     fn check_ready(&self) -> Result<(), String>;
-    /// Checks that the node is ready, and that any one node may stop. The error says what is missing.
+    /// Checks that the node is ready, and that no majority depends on one node. The error says what is missing.
     fn check_redundant(&self) -> Pin<Box<dyn Future<Output = Result<(), String>> + '_>>;
     /// Tells the port that this connection has sent a request, so that it is not the first to be closed for another.
     fn mark_active(&self);

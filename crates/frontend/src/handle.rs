@@ -372,7 +372,7 @@ impl Frontend {
         readiness::check_ready(&self.service)
     }
 
-    /// Checks that this node is ready, and that any one node may stop.
+    /// Checks that this node is ready, and that no majority depends on one node.
     ///
     /// # Errors
     /// What is missing.

@@ -140,7 +140,8 @@ fn start_commits(io: &Io) -> JoinHandle<()> {
 fn open(io: &Rc<Io>, pubsub: &Rc<PubSub>, wake_queue: &Arc<WakeQueue>, Accepted { socket, client }: Accepted) {
     let (route, mailbox) = io.mailboxes.register(io.number, Arc::clone(&client));
     let subscriptions = Subscriptions::new(pubsub, &mailbox);
-    let session = Session::new(Arc::clone(&io.node), client, Arc::clone(&io.tally), subscriptions);
+    let mut session = Session::new(Arc::clone(&io.node), client, Arc::clone(&io.tally), subscriptions);
+    session.is_admin = socket.is_admin();
     let wake_queue = (route.is_backend || session.proxy.is_proxy_client()).then(|| Arc::clone(wake_queue));
     let connection = Box::new(Connection::new(Rc::clone(io), (route, Rc::clone(&mailbox)), session));
     let admin_token = socket.is_admin().then(|| Rc::clone(&io.group_commit.admin_token));

@@ -103,6 +103,8 @@ pub(crate) struct Session {
     pub(crate) limits: WriteLimits,
     pub(crate) replication: ReplicationState,
     pub(crate) record: Recorders,
+    /// Whether the client is the admin API or the console.
+    pub(crate) is_admin: bool,
     /// Since when the current query waits for its index, by the monotonic clock.
     awaits_index_since_ns: Option<u64>,
 }
@@ -141,6 +143,7 @@ impl Session {
             limits: WriteLimits::default(),
             replication: ReplicationState::default(),
             record: Recorders::new(tally, client.id),
+            is_admin: false,
             awaits_index_since_ns: None,
             node,
             client,

@@ -224,7 +224,7 @@ impl Node {
         self.frontend.check_ready()
     }
 
-    /// Checks that this node is ready, and that any one node may stop. It asks all nodes.
+    /// Checks that this node is ready, and that no majority depends on one node. It asks all nodes.
     ///
     /// # Errors
     /// What is missing.

@@ -1,5 +1,6 @@
 //! The connection to a node. After the connection breaks, the next call connects to the first node that responds.
-//! A call that a node refuses because of `maxclients` goes to the next node.
+//! A call that a node refuses because of `maxclients` goes to the next node. So does a request for the status, if the
+//! node is loading or does not answer it.
 
 use std::future::poll_fn;
 use std::io;
@@ -32,6 +33,9 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The next host is tried if a node has accepted the connection, and stays silent for this long.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The next host is asked for the status after this time. A node waits at most half as long for the others.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) type Client = AdminClient<InterceptedService<Nodes, Login>>;
 
@@ -94,19 +98,23 @@ impl Service<http::Request<Body>> for Nodes {
         Box::pin(async move {
             let (head, body) = request.into_parts();
             let body = body.collect().await?.to_bytes();
+            let is_status = head.uri.path().ends_with("/Status");
             let mut untried_count = channels.len();
             loop {
                 let index = current.load(Ordering::Relaxed);
                 let mut channel = channels[index].clone();
                 poll_fn(|context| channel.poll_ready(context)).await?;
                 let request = http::Request::from_parts(head.clone(), Body::new(Full::new(body.clone())));
-                let response = channel.call(request).await?;
                 untried_count -= 1;
-                // A node reports exhaustion only before it runs the call, so a change is safe to repeat.
-                let code = Status::from_header_map(response.headers()).map(|status| status.code());
-                let is_loading = code == Some(Code::Unavailable) && head.uri.path().ends_with("/Status");
-                if !(code == Some(Code::ResourceExhausted) || is_loading) || untried_count == 0 {
-                    return Ok(response);
+                let within = if is_status && untried_count > 0 { STATUS_TIMEOUT } else { Duration::MAX };
+                if let Ok(response) = timeout(within, channel.call(request)).await {
+                    let response = response?;
+                    // A node reports exhaustion only before it runs the call, so a change is safe to repeat.
+                    let code = Status::from_header_map(response.headers()).map(|status| status.code());
+                    let is_loading = is_status && code == Some(Code::Unavailable);
+                    if !(code == Some(Code::ResourceExhausted) || is_loading) || untried_count == 0 {
+                        return Ok(response);
+                    }
                 }
                 current.store((index + 1) % channels.len(), Ordering::Relaxed);
             }

@@ -53,6 +53,12 @@ pub(super) fn status(cluster: &Cluster) -> String {
     lines.join("\n")
 }
 
+/// A line for each problem that a node reports. It may be unable to start again, for example.
+pub(super) fn notes_on(node: &Node) -> String {
+    let problems = node.process.iter().flat_map(|process| &process.problems);
+    problems.map(|problem| format!("\n- note: it {}", problem.text)).collect()
+}
+
 fn warning(Warning { text, advice, nodes, .. }: &Warning) -> String {
     let place = if nodes.is_empty() { String::new() } else { format!(" on {}", nodes.join(", ")) };
     format!("- warning{place}: {text}\n  to do: {advice}")

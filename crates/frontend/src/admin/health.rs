@@ -248,7 +248,7 @@ pub(super) fn of_former_secret(node: &Service) -> Option<Problem> {
     Some(problem("member", text.to_owned(), advice))
 }
 
-fn is_paused(node: &Service) -> bool {
+pub(super) fn is_paused(node: &Service) -> bool {
     node.pause.length(&node.clock).is_some_and(|length| length >= LONG_PAUSE)
 }
 

@@ -6,7 +6,7 @@ use shard::Fence;
 use slot::SLOT_COUNT;
 
 use super::CallResult;
-use super::health::why_no_connections;
+use super::health::{is_paused, why_no_connections};
 use super::status::cluster_status;
 use crate::error_reply::superseded;
 use crate::service::Service;
@@ -91,6 +91,7 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
         }
         _ if home.is_building_indexes() && home.shard.data.is_loading_snapshot() => "a snapshot is being loaded",
         _ if home.is_building_indexes() => "the search indexes are being built",
+        _ if is_paused(node) && node.pause.holds(|| false) => "CLIENT PAUSE holds all commands",
         _ if why_no_connections(node).is_some() => "this node accepts no more connections",
         _ if reaches_no_leader(node) => "this node cannot connect to the masters of its shards",
         None if node.control.is_cut_off() => "no other node of the cluster answers",
@@ -107,8 +108,10 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
     Err(ErrorLine::err(why))
 }
 
-/// Checks that this node is ready, and that any one node may stop: every group has all its voters, and they are up to
-/// date. Once the missing voters are overdue, the check passes without them. It asks all nodes.
+/// Checks that this node is ready, and that no majority depends on one node: every group has all its voters, and they are
+/// up to date. Once the missing voters are overdue, the check passes without them. It asks all nodes.
+///
+/// Settings that need a node do not fail the check, because no wait would change them, and no pod would start.
 pub(crate) async fn check_redundant(node: &Service) -> CallResult<()> {
     check_ready(node)?;
     if node.control.upstream().is_some() {

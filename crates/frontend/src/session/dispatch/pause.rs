@@ -16,11 +16,13 @@ impl Session {
         arguments: Arguments<'_>,
         reading: &mut ReadAccess<'_>,
     ) -> bool {
-        let is_paused = self.node.pause.holds(|| {
+        let is_held = self.node.pause.holds(|| {
             // Release the shard's data lock first, because looking up a script takes it again.
             reading.release();
             may_write(&self.replica, &self.multi, spec, arguments)
         });
+        // An operator must be able to see the pause.
+        let is_paused = is_held && !self.is_admin;
         if is_paused {
             self.profile.set_last_command(Some(spec));
         }
