@@ -144,6 +144,7 @@ impl Cluster {
     pub(crate) fn end(&mut self, nodes: &[usize], signal: Signal) -> Outcome {
         self.expect_no_exit()?;
         nodes.iter().try_for_each(|&node| self.signal(node, signal))?;
+        nodes.iter().filter_map(|&node| self.processes[node].as_ref()).for_each(end_tracer);
         for &node in nodes {
             if !wait_for(self.timeout, || self.take_exit(node).is_some() || self.processes[node].is_none()) {
                 return Err(Problem(format!("node {node} has not ended after {} s", self.timeout.as_secs())));
@@ -271,6 +272,16 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.kill_all();
+    }
+}
+
+/// Kills the strace that delays the syncs of a node. It would keep the node's threads from exiting.
+fn end_tracer(node: &Child) {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).unwrap_or_default();
+    let id = status.lines().find_map(|line| line.strip_prefix("TracerPid:")?.trim().parse().ok());
+    if let Some(tracer) = id.and_then(Pid::from_raw) {
+        // This fails only if strace has just exited.
+        let _ = kill_process(tracer, Signal::KILL);
     }
 }
 

@@ -87,6 +87,15 @@ fn the_lost_writes_of_a_stock_redis_cluster_are_found() {
 }
 
 #[test]
+#[ignore = "needs strace and redis-cli"]
+fn a_node_can_be_killed_while_its_disk_hangs() {
+    let plan = concat!(env!("CARGO_MANIFEST_DIR"), "/plans/kill_on_hanging_disk.json");
+    let output = jepsen(&directory("hanging"), &["--plan", plan]);
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(output.status.code(), Some(0), "{said}{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
 #[ignore = "needs Redis 7 and redis-cli"]
 fn what_cannot_run_is_refused_in_one_line() {
     let out = directory("refused");
