@@ -23,6 +23,24 @@ fn the_status_reports_servers_that_differ_in_their_users_or_their_master_name() 
 }
 
 #[test]
+fn a_sentinel_gets_the_vote_after_its_first_master_was_removed() {
+    let _room = Room::take(4);
+    let mut first = start(USERS, &[]);
+    let replicas = [(); 2]
+        .map(|()| start(&format!("{USERS}admin-port {}\nreplicaof 127.0.0.1 {}\n", free_port(), first.port), &[]));
+    await_reply(first.port, "INFO raft", "raft_voters:3");
+    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", first.port);
+    let mut sentinel = start(&lines, &["--sentinel"]);
+    wait_for("its voter", || sentinel.process().output().contains("waiting to be admitted").then_some(()));
+    let admin = Admin::of(&replicas);
+    admin.await_status(5, "has only one Sentinel");
+    first.kill();
+    let remove = format!("remove 127.0.0.1:{} --force", first.port);
+    wait_for("the removal", || (admin.run(&remove).0 == 0).then_some(()));
+    wait_for("its vote", || (!replicas[0].info("raft_hidden_voters").is_empty()).then_some(()));
+}
+
+#[test]
 fn the_status_reports_the_last_sentinel() {
     let _room = Room::take(4);
     let first = start(&format!("{USERS}admin-port {}\n", free_port()), &[]);

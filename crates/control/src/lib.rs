@@ -124,7 +124,9 @@ pub use replicas::leadership::{retire, until_successors_are_shown};
 pub use replicas::resources::{OpenCrashMarker, ReplicaResources};
 pub use shard_map::ShardMap;
 pub use single_shard::conflict::{Rival, RivalRole};
-pub use single_shard::join::{has_other_shard, invite_peers, leave_and_join, listen_to_peers, starts_on_copy};
+pub use single_shard::join::{
+    has_other_shard, invite_peers, leave_and_join, listen_to_peers, record_invitation, starts_on_copy,
+};
 pub use single_shard::second_master::{
     ignore_other_master, local_member_ports, may_have_lost_directory, notify_second_master, recent_rival,
     record_expected, record_sought,

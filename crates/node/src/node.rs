@@ -224,6 +224,11 @@ impl Node {
         self.frontend.check_ready()
     }
 
+    /// On a vote-only node: records the peer address of the master that its Sentinel knows.
+    pub fn record_invitation(&self, peer: String) {
+        control::record_invitation(&self.control, peer);
+    }
+
     /// Checks that this node is ready, and that no majority depends on one node. It asks all nodes.
     ///
     /// # Errors

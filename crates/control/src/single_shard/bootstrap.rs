@@ -75,8 +75,8 @@ pub(crate) async fn open_group(
             }
             identity
         }
-        (None, None) if let Some(peering) = manifest.peering.filter(|peering| !peering.join_addresses.is_empty()) => {
-            let identity = join::request_admission(node, &transport, &peering.join_addresses).await?;
+        (None, None) if manifest.peering.is_some_and(|peering| !peering.join_addresses.is_empty()) => {
+            let identity = join::request_admission(node, &transport, || join::join_addresses(node)).await?;
             decision::begin_fresh(&log_store, identity.group).await?;
             identity
         }
@@ -195,7 +195,7 @@ async fn replace_if_superseded(
         // opened again.
         node.local.change_manifest(|manifest| manifest.shards.clear())?;
         node.quarantine.end(group);
-        let fresh = join::request_admission(node, transport, &known).await?;
+        let fresh = join::request_admission(node, transport, || known.clone()).await?;
         decision::begin_fresh(log_store, fresh.group).await?;
         return Ok(fresh);
     }

@@ -149,17 +149,17 @@ pub(crate) async fn begin(node: &ControlPlane, store: &DynLogStore, first: Optio
 }
 
 /// Asks for admission until a group admits this node. Stores the identity of the new replica in the manifest, and
-/// returns it.
+/// returns it. `known` lists the peer addresses for each round.
 pub(crate) async fn request_admission(
     node: &ControlPlane,
     transport: &PeerTransport,
-    known: &[String],
+    known: impl Fn() -> Vec<String>,
 ) -> io::Result<Identity> {
     let me = node.peering_member(ReplicaId(node.random.next_u64()));
     let me = me.ok_or_else(|| io::Error::other("this server does not know its own address"))?;
     let mut said = None;
     loop {
-        match ask_all(transport, &me, known).await {
+        match ask_all(transport, &me, &known()).await {
             Ok(identity) => {
                 tracing::info!(group = %identity.group, "joining a shard with a fresh replica");
                 node.local.save_identity(&identity)?;
@@ -277,10 +277,24 @@ pub(super) async fn offer_vote(node: &ControlPlane, transport: &PeerTransport, g
     }
 }
 
-/// The peer addresses of these members, and those at which this node has asked for admission.
+/// The peer addresses of these members, and the [`join_addresses`].
 fn known_addresses<'a>(node: &ControlPlane, members: impl Iterator<Item = &'a Member>) -> Vec<String> {
-    let join_addresses = node.local.manifest().peering.map(|peering| peering.join_addresses).unwrap_or_default();
-    members.map(|member| member.peer_address.clone()).chain(join_addresses).collect()
+    members.map(|member| member.peer_address.clone()).chain(join_addresses(node)).collect()
+}
+
+/// The peer addresses at which this node asks for admission.
+pub(super) fn join_addresses(node: &ControlPlane) -> Vec<String> {
+    match node.single_shard().and_then(|shard| shard.invited_by.lock().clone()) {
+        Some(master) => vec![master],
+        None => node.local.manifest().peering.map(|peering| peering.join_addresses).unwrap_or_default(),
+    }
+}
+
+/// On a vote-only node: asks the master at this peer address for admission from now on. The first one may be gone.
+pub fn record_invitation(node: &ControlPlane, peer: String) {
+    if let Some(shard) = node.single_shard() {
+        *shard.invited_by.lock() = Some(peer);
+    }
 }
 
 /// Drops the replica of a vote-only node, and fails the node.

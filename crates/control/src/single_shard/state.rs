@@ -49,6 +49,8 @@ pub(crate) struct SingleShard {
     pub(super) is_port_restricted: AtomicBool,
     /// The peering state that the node was started with. It is held here until it is saved in the node's manifest.
     first_peering: Mutex<Option<Peering>>,
+    /// On a vote-only node: the peer address of the master, if its Sentinel has named one since the start.
+    pub(super) invited_by: Mutex<Option<String>>,
     /// The node that leads the group, as far as this node knows.
     leader: Mutex<Option<NodeId>>,
     /// Counts the changes of `leader`.
@@ -79,6 +81,7 @@ impl SingleShard {
             open_port,
             is_port_restricted: AtomicBool::new(false),
             first_peering: Mutex::new(first_peering),
+            invited_by: Mutex::default(),
             leader: Mutex::default(),
             leader_version: watch::Sender::new(0),
             newcomers,

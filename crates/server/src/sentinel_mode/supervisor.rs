@@ -2,10 +2,12 @@
 //! with the Sentinel.
 //!
 //! Each voter process keeps asking the master's shard to make it a voter. If the shard needs a vote-only member, it
-//! admits one such process, and another when the first is lost (`control`'s single_shard/voter_set.rs).
+//! admits one such process, and another when the first is lost (`control`'s single_shard/voter_set.rs). A process
+//! gets the peer address of each new master as a line on its standard input.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -34,6 +36,8 @@ struct Voter {
     child: Option<Child>,
     /// The `auth-pass` with which the process was started.
     password: String,
+    /// The peer address of the master, as the process knows it.
+    peer: Option<String>,
     /// How many calls of `Voters::maintain` are left until the process is restarted.
     pause: u32,
 }
@@ -54,7 +58,10 @@ impl Voters {
             let voter = self.running.entry(master.name.clone()).or_default();
             if let Some(child) = &mut voter.child {
                 match child.try_wait() {
-                    Ok(None) => continue,
+                    Ok(None) => {
+                        invitation.iter().for_each(|invitation| voter.maybe_pass_on(invitation));
+                        continue;
+                    }
                     ended => {
                         let status =
                             ended.map_or_else(|why| why.to_string(), |status| status.unwrap_or_default().to_string());
@@ -70,7 +77,10 @@ impl Voters {
                 voter.pause -= 1;
             } else if invitation.is_some() || has_voted {
                 match start(&self.home, &self.config.current(), master, invitation) {
-                    Ok(child) => (voter.child, voter.password) = (Some(child), master.password.clone()),
+                    Ok(child) => {
+                        let peer = invitation.map(|invitation| invitation.peer.clone());
+                        *voter = Voter { child: Some(child), password: master.password.clone(), peer, pause: 0 };
+                    }
                     Err(why) => {
                         tracing::error!("no process votes for {}: {why}", master.name);
                         voter.pause = AGAIN_AFTER * 4;
@@ -126,6 +136,17 @@ impl Voters {
 }
 
 impl Voter {
+    /// Tells the process the address of a new master. If its pipe is full, the next call tries again.
+    fn maybe_pass_on(&mut self, Invitation { peer, .. }: &Invitation) {
+        if self.peer.as_ref() != Some(peer)
+            && let Some(input) = self.child.as_mut().and_then(|child| child.stdin.as_mut())
+            && rustix::io::ioctl_fionbio(&*input, true).is_ok()
+            && input.write_all(format!("{peer}\n").as_bytes()).is_ok()
+        {
+            self.peer = Some(peer.clone());
+        }
+    }
+
     fn end(&mut self) {
         let id = self.child.as_ref().and_then(|child| Pid::from_raw(i32::try_from(child.id()).ok()?));
         if let (Some(id), Some(Ok(None))) = (id, self.child.as_mut().map(Child::try_wait)) {
@@ -162,7 +183,7 @@ fn start(
     if !master.password.is_empty() {
         command.env("CAIRN_MASTERAUTH", &master.password);
     }
-    command.stdin(Stdio::null()).spawn().map_err(|why| why.to_string())
+    command.stdin(Stdio::piped()).spawn().map_err(|why| why.to_string())
 }
 
 /// Chooses the peer port of a master's voter process: the first free port `>=` the Sentinel's port + 10000. The port is

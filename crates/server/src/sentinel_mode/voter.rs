@@ -1,10 +1,15 @@
 //! A vote-only process, which has no clients. A Sentinel starts it (supervisor.rs), and it exits with that Sentinel.
 
+use std::io;
+use std::os::fd::AsFd as _;
+
 use anyhow::{Context as _, bail, ensure};
-use node::Peering;
 use node::config::{Config, VoterCommand};
+use node::{Node, Peering};
 use raft::Clock as _;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::net::unix::pipe;
 
 use crate::audit::AuditLog;
 use crate::platform::{self, StoreOptions};
@@ -46,6 +51,8 @@ pub(crate) fn run(call: VoterCommand, store_options: StoreOptions) -> anyhow::Re
                 (why.to_string(), matches!(why, node::Failure::ShardReplaced))
             }
             () = node.serve_reports() => std::future::pending().await,
+            // The pattern disables this branch if a Sentinel of an earlier version has provided no pipe.
+            Ok(()) = follow_master(&node) => ("the Sentinel has ended".to_owned(), false),
             () = tls.maintain() => std::future::pending().await,
         };
         node.stop().await;
@@ -53,6 +60,16 @@ pub(crate) fn run(call: VoterCommand, store_options: StoreOptions) -> anyhow::Re
         audit.stop(&reason);
         if may_be_last_copy { set_aside(&config.current().dir) } else { Ok(()) }
     })
+}
+
+/// Passes the address of each new master from the Sentinel to the node.
+async fn follow_master(node: &Node) -> io::Result<()> {
+    let input = pipe::Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)?;
+    let mut lines = BufReader::new(input).lines();
+    while let Some(peer) = lines.next_line().await? {
+        node.record_invitation(peer);
+    }
+    Ok(())
 }
 
 /// Renames the data directory, so that the next voter process starts empty.
