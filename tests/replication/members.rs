@@ -6,6 +6,7 @@ use crate::harness::server::{CAIRN, FILE, free_port};
 use crate::harness::trio::Trio;
 use crate::harness::{Directory, Server, Value, wait_for};
 use crate::operations::admin_cli::Admin;
+use crate::sentinel::promotion::wipe;
 
 fn trio() -> (Trio, Admin) {
     let trio = Trio::start(&["--admin-port", FREE_PORT]);
@@ -96,6 +97,21 @@ fn three_servers_grow_to_five_and_shrink_again() {
     }
     admin.await_status(0, "3 of 3 nodes answer");
     assert!(trio.all_vote());
+}
+
+#[test]
+fn later_members_do_not_join_the_shard_of_initial_members_that_have_all_returned_empty() {
+    let (mut trio, admin) = trio();
+    let further = [(); 2].map(|()| Server::start(&[]));
+    further.iter().for_each(|server| admin.does(&format!("join {}", address(server.port))));
+    wait_for("five voters", || further.iter().all(|server| server.info("raft_voters") == "5").then_some(()));
+    trio.nodes.iter_mut().for_each(wipe);
+    trio.nodes.iter_mut().for_each(Server::relaunch);
+    wait_for("a new shard", || admin.run("status").1.contains(" nodes answer").then_some(()));
+    // A member without a master asks for admission every two seconds.
+    std::thread::sleep(std::time::Duration::from_secs(5));
+    let status = admin.run("status").1;
+    assert!(status.contains("3 of 3 nodes answer"), "{status}");
 }
 
 #[test]

@@ -375,7 +375,7 @@ async fn ask_to_become_voter(node: Arc<ControlPlane>, group: Group, listed: Init
         }
         let request = Request::Join { member: group.me().clone() };
         for peer in &peers {
-            if let Some(Answer::Accepted(_)) = join::ask_leader(&transport, peer, &request).await {
+            if let Some(Answer::Accepted(_)) = join::ask_leader(&transport, group.id(), peer, &request).await {
                 break;
             }
         }

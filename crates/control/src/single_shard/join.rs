@@ -245,8 +245,9 @@ pub(crate) async fn watch_admission(node: Arc<ControlPlane>, group: raft::Group,
             let Some(Answer::Node { group: Some(theirs), .. }) = ask(&transport, &peer, &Request::Probe).await else {
                 continue;
             };
+            let request = Request::Follow(me.clone());
             let is_asked = theirs == group.id() || me.is_vote_only && !theirs.continues(group.id());
-            if is_asked && ask_leader(&transport, &peer, &Request::Follow(me.clone())).await == Some(Answer::NotNow) {
+            if is_asked && ask_leader(&transport, theirs, &peer, &request).await == Some(Answer::NotNow) {
                 // A group that is no successor has none of this replica's writes.
                 return if theirs == group.id() {
                     drop_vote(&node)
@@ -258,10 +259,22 @@ pub(crate) async fn watch_admission(node: Arc<ControlPlane>, group: raft::Group,
     }
 }
 
-/// Asks a member, and then the leader that it names. This node may not know that leader.
-pub(super) async fn ask_leader(transport: &PeerTransport, member: &PeerAddress, request: &Request) -> Option<Answer> {
+/// Asks a member of `group`, and then the leader that it names. This node may not know that leader.
+pub(super) async fn ask_leader(
+    transport: &PeerTransport,
+    group: GroupId,
+    member: &PeerAddress,
+    request: &Request,
+) -> Option<Answer> {
     match ask(transport, member, request).await? {
-        Answer::AskAt(leader) => ask(transport, &any_node_at(&leader), request).await,
+        Answer::AskAt(leader) => {
+            let leader = any_node_at(&leader);
+            // The leader may have lost its directory, and lead another group by now.
+            let Answer::Node { group: theirs, .. } = ask(transport, &leader, &Request::Probe).await? else {
+                return None;
+            };
+            if theirs == Some(group) { ask(transport, &leader, request).await } else { None }
+        }
         answer => Some(answer),
     }
 }
