@@ -9,7 +9,7 @@
 //! | has shrunk while nothing was written | frees segments when it writes |
 //! | has grown, and has zeros at its former end | begins each segment with a header, and leaves no gap |
 //!
-//! A sign is no proof. It starts a trial (trial.rs), which is too costly to follow each time that sled shortens the file.
+//! A sign is no proof, so it only starts a trial (trial.rs). A trial each time that the file shrinks would cost too much.
 
 use std::fs::File;
 use std::io;

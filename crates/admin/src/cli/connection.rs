@@ -34,7 +34,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The next host is tried if a node has accepted the connection, and stays silent for this long.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The next host is asked for the status after this time. A node waits at most half as long for the others.
+/// The next host is asked for the status after this time. A working node answers sooner, even if others are down.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) type Client = AdminClient<InterceptedService<Nodes, Login>>;

@@ -303,7 +303,7 @@ pub(super) fn join_addresses(node: &ControlPlane) -> Vec<String> {
     }
 }
 
-/// On a vote-only node: asks the master at this peer address for admission from now on. The first one may be gone.
+/// On a vote-only node: records the peer address of a new master, which is asked for admission from now on.
 pub fn record_invitation(node: &ControlPlane, peer: String) {
     if let Some(shard) = node.single_shard() {
         *shard.invited_by.lock() = Some(peer);

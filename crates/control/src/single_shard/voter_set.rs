@@ -281,7 +281,7 @@ pub fn chooses_voters(node: &ControlPlane) -> bool {
     }
 }
 
-/// Whether this server lists all these members in `initial-members`. They all vote then, even two or four.
+/// Whether this server lists all these members in `initial-members`. They all vote then, even if their number is even.
 fn are_initial_members<'a>(node: &ControlPlane, mut members: impl Iterator<Item = &'a Member>) -> bool {
     let settings = node.config.current();
     let is_listed = |member: &Member| {
