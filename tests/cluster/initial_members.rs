@@ -6,6 +6,7 @@ use crate::harness::server::{CAIRN, FILE, answers, free_port};
 use crate::harness::wire::encode;
 use crate::harness::{Client, Directory, Server, Value, wait_for};
 use crate::operations::admin_cli::Admin;
+use crate::sentinel::promotion::wipe;
 
 /// A restarted node joins while it still reopens its shard. That is a race, so the test has several rounds.
 #[test]
@@ -60,6 +61,83 @@ fn a_drained_node_that_returns_empty_replaces_its_former_self() {
     nodes[3].restart();
     wait_for("the replacement", || (!nodes[0].client().run("CLUSTER NODES").text().contains(&former)).then_some(()));
     admin.await_well();
+}
+
+/// Three listed masters with a key, and two nodes that have joined later. Only those two have an `Admin`.
+struct Grown {
+    listed: [Server; 3],
+    later: [Server; 2],
+    admin: Admin,
+    _room: Room,
+}
+
+impl Grown {
+    fn start(directives: &str) -> Self {
+        let room = Room::take(5);
+        let launch = |port, more: &str| {
+            let flags = format!("--cluster-enabled yes --cluster-node-timeout 2000 --admin-port {}", free_port());
+            let flags = format!("{flags} --proxy-port {} {directives} {more}", free_port());
+            Server::launch(CAIRN, port, Directory::new(), flags.split_whitespace().map(str::to_owned).collect())
+        };
+        let ports = [(); 3].map(|()| free_port());
+        let listed = ports.map(|port| launch(port, &format!("--initial-members {}", ports.map(address).join(" "))));
+        let later = [(); 2].map(|()| launch(free_port(), ""));
+        wait_for("five nodes", || listed.iter().chain(&later).all(|node| answers(node.port)).then_some(()));
+        let first = Admin::of(&listed);
+        first.await_well();
+        later.iter().for_each(|node| first.does(&format!("join {}", address(node.port))));
+        let admin = Admin::of(&later);
+        admin.await_status(0, "5 of 5 nodes answer");
+        assert_eq!(Client::connect(listed[0].proxy_port()).run("SET key 1"), Value::ok());
+        Self { listed, later, admin, _room: room }
+    }
+}
+
+/// With a secret the nodes cannot know whether there are others, and wait in any case.
+#[test]
+fn initial_members_that_all_return_empty_wait_for_the_later_nodes() {
+    let Grown { mut listed, later: _later, admin, _room } = Grown::start("--cluster-secret 0123456789abcdef");
+    listed.iter_mut().for_each(wipe);
+    listed.iter_mut().for_each(Server::restart);
+    Admin::of(&listed).await_status(6, "is empty, and waits to join");
+    assert!(listed.iter().all(|node| node.client().run("SET key 2").is_error("CLUSTERDOWN")));
+
+    wait_for("a recovery", || (admin.run("recover --force --allow-empty").0 == 0).then_some(()));
+    Admin::of(&listed).await_status(0, "5 of 5 nodes answer");
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_empty_node_rejoins_after_the_other_initial_members_were_removed() {
+    let Grown { mut listed, later: _later, admin, _room } = Grown::start("");
+    for node in &mut listed[1..] {
+        admin.does(&format!("remove {}", address(node.port)));
+        wipe(node);
+    }
+    admin.await_status(0, "3 of 3 nodes answer");
+    wipe(&mut listed[0]);
+    listed.iter_mut().for_each(Server::restart);
+    admin.await_status(0, "5 of 5 nodes answer");
+    assert_eq!(Client::connect(listed[0].proxy_port()).run("GET key"), Value::bulk("1"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_cluster_that_has_formed_out_of_reach_of_the_later_nodes_gets_none_of_their_clients() {
+    let Grown { mut listed, mut later, admin, _room } = Grown::start("");
+    later.iter_mut().for_each(|node| node.process().stop());
+    listed.iter_mut().for_each(wipe);
+    listed.iter_mut().for_each(Server::restart);
+    let second = Admin::of(&listed);
+    second.await_well();
+    later.iter_mut().for_each(|node| node.process().signal(rustix::process::Signal::CONT));
+    second.await_status(5, "is also a member in the cluster of");
+    wait_for("a report", || admin.run("status").1.contains("to another cluster, so clients").then_some(()));
+    let is_sent_there = |node: &Server| {
+        let reply = node.client().run("GET key").text();
+        listed.iter().any(|other| reply.ends_with(&address(other.port)))
+    };
+    wait_for("no redirection", || (!later.iter().any(is_sent_there)).then_some(()));
 }
 
 #[test]

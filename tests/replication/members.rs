@@ -99,19 +99,42 @@ fn three_servers_grow_to_five_and_shrink_again() {
     assert!(trio.all_vote());
 }
 
-#[test]
-fn later_members_do_not_join_the_shard_of_initial_members_that_have_all_returned_empty() {
+/// Grows three servers to five, and wipes the first three.
+fn later_members_only() -> (Trio, Admin, [Server; 2]) {
     let (mut trio, admin) = trio();
-    let further = [(); 2].map(|()| Server::start(&[]));
+    let further = [(); 2].map(|()| Server::start(&["--admin-port", &free_port().to_string()]));
     further.iter().for_each(|server| admin.does(&format!("join {}", address(server.port))));
     wait_for("five voters", || further.iter().all(|server| server.info("raft_voters") == "5").then_some(()));
     trio.nodes.iter_mut().for_each(wipe);
+    (trio, admin, further)
+}
+
+#[test]
+fn initial_members_that_all_return_empty_wait_for_the_later_members() {
+    let (mut trio, admin, further) = later_members_only();
     trio.nodes.iter_mut().for_each(Server::relaunch);
-    wait_for("a new shard", || admin.run("status").1.contains(" nodes answer").then_some(()));
+    wait_for("a refusal", || admin.run("status").2.contains("This server is empty, and waits to join").then_some(()));
+    assert!(trio.nodes.iter().all(|server| server.client().run("SET key 2").is_error("LOADING")));
+
+    let survivor = Admin::of(&further[..1]);
+    survivor.await_status(6, "has lost its majority");
+    survivor.does(&format!("recover {} --force", address(further[0].port)));
+    for server in &trio.nodes {
+        wait_for("the data", || (server.client().run("GET key") == Value::bulk("1")).then_some(()));
+    }
+}
+
+#[test]
+fn later_members_do_not_join_the_shard_that_initial_members_have_formed_out_of_their_reach() {
+    let (mut trio, admin, mut further) = later_members_only();
+    further.iter_mut().for_each(|server| server.process().stop());
+    trio.nodes.iter_mut().for_each(Server::relaunch);
+    admin.await_well();
+    further.iter_mut().for_each(|server| server.process().signal(rustix::process::Signal::CONT));
+    admin.await_status(5, "stop all servers of its shard, start them with an empty dir");
     // A member without a master asks for admission every two seconds.
     std::thread::sleep(std::time::Duration::from_secs(5));
-    let status = admin.run("status").1;
-    assert!(status.contains("3 of 3 nodes answer"), "{status}");
+    admin.says("status", 5, "3 of 3 nodes answer");
 }
 
 #[test]

@@ -319,6 +319,19 @@ impl Cluster {
         }
     }
 
+    /// Records whether a node of another cluster serves at the address of this member.
+    pub(crate) fn record_displaced(&self, node: NodeId, is_displaced: bool) {
+        if self.overlay.lock().displace(node, is_displaced) {
+            self.renew();
+        }
+    }
+
+    /// The client addresses of the members at which nodes of another cluster serve.
+    pub fn displaced_members(&self) -> Vec<String> {
+        let Some(topology) = self.topology() else { return Vec::new() };
+        self.overlay.lock().displaced().map(|node| named(&topology, node)).collect()
+    }
+
     /// Whether each node has a connection to this one. If the transport does not report connections, every node that
     /// has not failed counts as connected.
     fn links(&self, topology: &Topology, overlay: &Overlay) -> BTreeMap<NodeId, bool> {

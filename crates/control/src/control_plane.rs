@@ -39,6 +39,7 @@ use crate::quarantine::state::QuarantineState;
 use crate::replicas::resources::ReplicaResources;
 use crate::single_shard::conflict::Rival;
 use crate::single_shard::state::{OpenPort, SingleShard};
+use crate::survivors::Survivors;
 use crate::upgrade::formats::{FormatAgreement, Formats};
 use crate::zone_readers::table::ZoneReaders;
 
@@ -100,6 +101,7 @@ pub struct ControlPlane {
     pub(crate) checks: LedChecks,
     pub(crate) propagation: PropagationState,
     pub(crate) quarantine: QuarantineState,
+    pub(crate) survivors: Survivors,
 }
 
 impl ControlPlane {
@@ -133,6 +135,7 @@ impl ControlPlane {
                 Downstream::new(&config, options.run),
                 FormatAgreement::new(options.formats),
             ),
+            survivors: Survivors::new(clock.monotonic_ns()),
             config,
             clock,
             clock_check: ClockCheck::default(),

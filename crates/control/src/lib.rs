@@ -62,6 +62,7 @@ mod shard_map;
 mod single_shard;
 mod sole_voter;
 mod start;
+mod survivors;
 mod upgrade;
 mod zone_readers;
 
@@ -128,8 +129,7 @@ pub use single_shard::join::{
     has_other_shard, invite_peers, leave_and_join, listen_to_peers, record_invitation, starts_on_copy,
 };
 pub use single_shard::second_master::{
-    ignore_other_master, local_member_ports, may_have_lost_directory, notify_second_master, recent_rival,
-    record_expected, record_sought,
+    ignore_other_master, may_have_lost_directory, notify_second_master, recent_rival, record_sought,
 };
 pub use single_shard::sought::{SoughtServer, forget_former_member, sought_servers};
 pub use single_shard::state::{OpenPort, PeerAccess};
@@ -138,6 +138,7 @@ pub use single_shard::voter_set::{
 };
 pub use sole_voter::{LocalReplica, LocalReplicas, StoredCluster};
 pub use start::run;
+pub use survivors::{awaited_survivor, foreign_survivor, local_member_ports, record_expected};
 pub use upgrade::formats::Formats;
 pub use upgrade::negotiation::agree_on_formats;
 pub use zone_readers::table::ZoneReaders;

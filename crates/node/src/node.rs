@@ -184,7 +184,7 @@ impl Node {
         !self.control.other_nodes().is_empty()
     }
 
-    /// The client ports of the other servers of this shard, if they must all be on this machine.
+    /// The client ports of the other members of this node's cluster or shard, if they must all be on this machine.
     pub fn local_member_ports(&self) -> std::collections::BTreeSet<u16> {
         control::local_member_ports(&self.control)
     }

@@ -1,5 +1,5 @@
 //! Tells a server that starts empty whether another server on this machine knows a member at its port. Only then does a
-//! server without a secret hold its commands until the others have found it.
+//! server without a secret hold its commands, or delay its bootstrap, until the others have found it.
 //!
 //! Each server binds one abstract Unix socket for the port of each other member. Nothing is sent there. These names have
 //! the scope of the loopback interface, and vanish with their process.

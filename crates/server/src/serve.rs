@@ -136,7 +136,6 @@ fn run(
         let unix = unix.map(|listener| Ok::<_, anyhow::Error>((listener, files::absolute(&settings.unixsocket)?)));
         let mut acceptor = Acceptor::new(clients, unix.transpose()?)?;
         let admission = Admission { config, node: &node, audit: &audit };
-        let is_single_shard = !settings.cluster_enabled && !settings.is_proxy_only();
         let (reason, failure) = tokio::select! {
             biased;
             signal = signals.stop() => (signal, None),
@@ -146,7 +145,7 @@ fn run(
             why = node.failure() => return after_failure(why, &settings),
             () = accept(&mut acceptor, &tls, &admission) => pending().await,
             () = tls.maintain() => pending().await,
-            () = local_members::announce(&node), if is_single_shard => pending().await,
+            () = local_members::announce(&node) => pending().await,
             () = systemd::report_status(settings.supervised, || node.check_ready().err().map(|why| why.message().to_owned())) => pending().await,
             why = load_and_announce_ready(&node, config, modules, given, left_at) => ("files cannot be loaded", Some(why)),
         };

@@ -5,7 +5,7 @@
 //! them. Every other node is shown as a replica of the leader of its home shard. Hidden replicas are not shown. A view
 //! may be outdated: each shard's own log decides which slots are served.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use slot::{SLOT_COUNT, Slot, SlotSet};
@@ -20,6 +20,9 @@ use crate::{
 pub struct Overlay {
     leaders: BTreeMap<ShardId, Leader>,
     marks: BTreeMap<NodeId, Mark>,
+    /// The nodes at whose address a node of another cluster serves. None is shown as a leader, because clients would
+    /// read other data there.
+    displaced: BTreeSet<NodeId>,
 }
 
 /// The health of a node, as this node sees it.
@@ -159,11 +162,22 @@ impl Overlay {
         self.marks.get(&node).copied().unwrap_or_default()
     }
 
+    /// Records whether a node of another cluster serves at this node's address. Returns whether that has changed.
+    pub fn displace(&mut self, node: NodeId, is_displaced: bool) -> bool {
+        if is_displaced { self.displaced.insert(node) } else { self.displaced.remove(&node) }
+    }
+
+    /// The nodes at whose address a node of another cluster serves.
+    pub fn displaced(&self) -> impl Iterator<Item = NodeId> {
+        self.displaced.iter().copied()
+    }
+
     /// Removes the shards and nodes that are no longer in the topology. An announced leader is kept even if the
     /// topology has caught up with it. That is harmless, because the view uses whichever leader has the higher term.
     pub fn prune(&mut self, topology: &Topology) {
         self.leaders.retain(|shard, _| topology.shard(*shard).is_some());
         self.marks.retain(|node, _| topology.node(*node).is_some());
+        self.displaced.retain(|node| topology.node(*node).is_some());
     }
 }
 
@@ -178,7 +192,8 @@ impl View {
             // longer leads either.
             let announced = overlay.leaders.get(&id).copied();
             let leader = shard.leader.into_iter().chain(announced).max_by_key(|leader| leader.term);
-            let place = leader.and_then(|leader| index_of(&nodes, leader.node));
+            let shown = leader.filter(|leader| !overlay.displaced.contains(&leader.node));
+            let place = shown.and_then(|leader| index_of(&nodes, leader.node));
             let open = shard.open_slots();
             let shard_index = u16::try_from(shards.len()).expect("there are no more shards than nodes");
             open.ranges().for_each(|range| slots[range.first().index()..=range.last().index()].fill(shard_index));

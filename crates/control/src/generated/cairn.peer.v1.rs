@@ -5,7 +5,7 @@
 /// "You" is the receiving node. A group's id has 16 bytes, the most significant first.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Request {
-    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub kind: ::core::option::Option<request::Kind>,
 }
 /// Nested message and enum types in `Request`.
@@ -39,6 +39,12 @@ pub mod request {
         /// In which zone are you, and for which shards can you answer linearizable reads?
         #[prost(message, tag = "9")]
         ReadableShards(super::Empty),
+        /// I have data, and a member of my cluster or shard at your address does not answer.
+        #[prost(message, tag = "10")]
+        SeekMember(super::SeekMemberRequest),
+        /// Have you waited for seek_member, and got none?
+        #[prost(message, tag = "11")]
+        MayBootstrap(super::Empty),
     }
 }
 /// The answer to a Request, unless it is a refusal or a number: those have the encoding of version 0.3.0.
@@ -94,6 +100,23 @@ pub struct SecondMasterRequest {
     pub sender: ::prost::alloc::string::String,
     #[prost(bool, tag = "3")]
     pub leads: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SeekMemberRequest {
+    /// The metadata group of the sender. Absent for a replicated server.
+    #[prost(bytes = "vec", optional, tag = "1")]
+    pub cluster: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
+    /// The addresses of the sender.
+    #[prost(string, tag = "2")]
+    pub client_address: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub peer_address: ::prost::alloc::string::String,
+    /// The sender's cluster cannot admit a node now.
+    #[prost(bool, tag = "4")]
+    pub is_cut_off: bool,
+    /// The cluster-announce-hostname of the member.
+    #[prost(string, tag = "5")]
+    pub member_hostname: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MembershipRequest {

@@ -10,6 +10,7 @@ use raft::{GroupId, LogId, Member, NodeId, ReplicaId};
 use crate::failover::profile::{Candidacy, Profile};
 use crate::peer::announced::Announced;
 use crate::recovery::state::Recoveries;
+use crate::survivors::Survivor;
 use crate::upgrade::formats::NodeFormats;
 pub(crate) use fields::{MARK, Reader, Writer};
 
@@ -139,6 +140,10 @@ pub(crate) enum Request {
     Check { group: GroupId, id: u64, version: u8, query: shard::CheckQuery },
     /// Which users and shared settings of this group may I have missed? Nodes up to version 0.3.0 refuse the request.
     MissedChanges { group: GroupId, users_version: u64 },
+    /// I have data, and a member at your address does not answer. Nodes up to version 0.3.0 refuse the request.
+    SeekMember(Survivor),
+    /// Have you waited for [`Self::SeekMember`], and got none? Nodes up to version 0.3.0 refuse the request.
+    MayBootstrap,
 }
 
 /// The nodes that have failed, according to the leader of the metadata group. All other nodes count as alive.
@@ -203,7 +208,7 @@ pub(crate) enum Answer {
     Recoveries(Recoveries),
     /// For [`Request::Check`].
     Check(shard::CheckReply),
-    /// For [`Request::SecondMaster`]: the node leads another group at this client address.
+    /// For [`Request::SecondMaster`] and [`Request::SeekMember`]: the node has other data at this client address.
     SecondMaster { address: String, serves: bool },
     /// For [`Request::Health`].
     Health {

@@ -35,6 +35,7 @@ use crate::recovery::requests::answer_recoveries;
 use crate::replicas::health;
 use crate::single_shard::voter_set::chooses_voters;
 use crate::single_shard::{join, second_master};
+use crate::survivors;
 use crate::upgrade::negotiation;
 use crate::zone_readers;
 
@@ -151,7 +152,7 @@ impl PeerService for Peers {
                 Some(request @ (Request::NodeAddress(..) | Request::AddressOf(..))) => {
                     Work::Address(Arc::clone(&self.node), request)
                 }
-                request => Work::Answered(self.answer(request).encode()),
+                request => Work::Answered(self.answer(from, request).encode()),
             }
         };
         async move {
@@ -187,7 +188,7 @@ impl Peers {
         Answer::Node { node: self.node.id(), group: self.node.local.identity().map(|identity| identity.group) }
     }
 
-    fn answer(&self, request: Option<Request>) -> Answer {
+    fn answer(&self, from: NodeId, request: Option<Request>) -> Answer {
         match request {
             None => Answer::Refused("a message that this version does not know".to_owned()),
             Some(Request::UsersVersion) => Answer::Index(oldest_users_version(&self.node)),
@@ -216,6 +217,8 @@ impl Peers {
             Some(Request::SecondMaster { group, sender, leads }) => {
                 second_master::answer(&self.node, group, sender, leads)
             }
+            Some(Request::SeekMember(survivor)) => survivors::answer(&self.node, from, survivor),
+            Some(Request::MayBootstrap) => survivors::answer_bootstrap(&self.node),
             Some(Request::Membership { group, index }) => outdated_sole_voter::answer(&self.node, group, index),
             Some(Request::Promote(group)) => self.promote(group),
             Some(Request::Process) => Answer::Process { node: self.node.id(), run: self.node.process.run },

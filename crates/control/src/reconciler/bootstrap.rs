@@ -3,7 +3,8 @@
 //!
 //! A node is *alone* while it is the only node of its cluster. The next step depends on what the node finds:
 //!
-//! - If this node is alone and other listed nodes have a cluster, this node joins that cluster.
+//! - If this node is alone and other listed nodes have a cluster, this node joins that cluster. Otherwise it joins a
+//!   cluster that has a member at its address (survivors.rs).
 //! - If all nodes are alone, the first node in the list meets the second. The rest then join these two.
 //! - If all nodes have joined and no slot has an owner, the first node in the list assigns masters and replicas.
 //! - If slots have owners already, a node without a role replaces a failed node that had the same address.
@@ -14,6 +15,7 @@
 use std::time::Duration;
 
 use config::{Member, PEER_PORT_OFFSET};
+use raft::PeerAddress;
 use slot::{SLOT_COUNT, Slot, SlotRange, SlotSet};
 use topology::{Change, Mark, Node, NodeId, ReplicaId, Shard, Topology, pair};
 
@@ -24,6 +26,7 @@ use crate::peer::addresses::any_node_at;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask_each;
 use crate::propagation::topology_changes::change_topology;
+use crate::survivors;
 
 /// The pause between two checks.
 const POLL_EVERY: Duration = Duration::from_millis(100);
@@ -36,7 +39,7 @@ const MEET_AGAIN_AFTER: Duration = Duration::from_secs(2);
 struct Discovery {
     /// The node ids, in the order of `initial-members`; `None` for a node that did not answer.
     ids: Vec<Option<NodeId>>,
-    /// The peer address of a listed node that is already in a cluster of several nodes.
+    /// The peer address of a listed node that is already in a cluster of several nodes, or else of a survivor.
     cluster_address: Option<String>,
 }
 
@@ -53,6 +56,7 @@ pub(super) async fn run(reconciler: Reconciler) {
         let has_slots = topology.shards().values().any(|shard| !shard.slots.is_empty());
         if has_slots {
             cluster.missing_members.lock().clear();
+            node.survivors.record_joined();
             let Some((duplicate, known)) = duplicate(&topology, cluster.me(), replaced) else { return };
             if cluster.overlay.lock().mark_of(duplicate) == Mark::Failed {
                 replaced = Some(duplicate);
@@ -64,8 +68,11 @@ pub(super) async fn run(reconciler: Reconciler) {
         log_silent(&members, &found, &mut cluster.missing_members.lock());
         let ids: Option<Vec<NodeId>> = found.ids.iter().copied().collect();
         let is_alone = topology.nodes().len() == 1;
+        let may_bootstrap =
+            async || survivors::may_bootstrap(node, &reconciler.transport, &other_peers(&members, local)).await;
         match (ids, found.cluster_address) {
             (_, Some(cluster_address)) if is_alone => meet(cluster, cluster_address).await,
+            (Some(_), None) if local == 0 && is_alone && !may_bootstrap().await => (),
             (Some(ids), _) if local == 0 && ids.iter().all(|id| topology.node(*id).is_some()) => {
                 let replicas = usize::from(node.config.current().cluster_replicas);
                 let changes = initial_slot_assignment(&topology, &ids, replicas, || ReplicaId(node.random.next_u64()));
@@ -83,19 +90,28 @@ pub(super) fn peer_address(member: &Member) -> String {
     hostport::join(&member.host, member.port.saturating_add(PEER_PORT_OFFSET))
 }
 
+fn other_peers(members: &[Member], local: usize) -> Vec<PeerAddress> {
+    let others = members.iter().enumerate().filter(|(at, _)| *at != local);
+    others.map(|(_, member)| any_node_at(&peer_address(member))).collect()
+}
+
 /// Asks all other listed nodes at once which cluster they belong to.
 async fn discover(reconciler: &Reconciler, members: &[Member], local: usize) -> Discovery {
-    let others: Vec<usize> = (0..members.len()).filter(|at| *at != local).collect();
-    let peers: Vec<_> = others.iter().map(|at| any_node_at(&peer_address(&members[*at]))).collect();
+    let others = (0..members.len()).filter(|at| *at != local);
+    let peers = other_peers(members, local);
     let answers = ask_each(&reconciler.transport, &peers, &Request::Hello, ANSWER_WITHIN).await;
     let mut found = Discovery { ids: vec![None; members.len()], cluster_address: None };
     found.ids[local] = Some(reconciler.cluster().me());
-    for ((at, peer), answer) in others.into_iter().zip(peers).zip(answers) {
+    for ((at, peer), answer) in others.zip(peers).zip(answers) {
         let Some(Answer::Cluster { node, nodes, .. }) = answer else { continue };
         found.ids[at] = Some(NodeId(node.0));
         if nodes > 1 {
             found.cluster_address.get_or_insert(peer.address);
         }
+    }
+    if found.cluster_address.is_none() {
+        let survivor = survivors::reachable(&reconciler.node, &reconciler.transport).await.pop();
+        found.cluster_address = survivor.map(|survivor| survivor.address);
     }
     found
 }

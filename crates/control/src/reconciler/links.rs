@@ -4,16 +4,22 @@
 //! order to open one, and ignores the answer. If there is still no connection at the next check, the node is
 //! unreachable. Whether a node has failed (its flags in CLUSTER NODES) is decided for the whole cluster by the leader
 //! of the metadata group; see health.rs.
+//!
+//! Another node may be at the address of an unreachable one. It may be empty, or belong to another cluster
+//! (survivors.rs).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use raft::{Class, Transport};
-use topology::NodeId;
+use platform::tasks;
+use raft::{Class, GroupId, Transport};
+use topology::{Endpoint, NodeId};
 
 use super::Reconciler;
-use crate::peer::addresses::peer;
-use crate::peer::messages::Request;
+use crate::peer::addresses::{any_node_at, peer};
+use crate::peer::messages::{Answer, Request};
+use crate::peer::request::ask;
+use crate::survivors::Survivor;
 
 /// The pause between two checks. A connection opens in less time, so a node is shown as disconnected after two checks
 /// without a connection.
@@ -39,10 +45,32 @@ pub(super) async fn watch(reconciler: Reconciler) {
                     ASKED_FOR,
                 ));
                 gone.insert(id);
+                if cluster.is_current(&topology) {
+                    tasks::spawn(seek(reconciler.clone(), GroupId(topology.cluster().0), id, other.endpoint.clone()));
+                }
+            }
+            for &id in topology.nodes().keys().filter(|id| !gone.contains(id)) {
+                cluster.record_displaced(id, false);
             }
             cluster.unlinked(gone.intersection(&missing).copied().collect());
             missing = gone;
         }
         tokio::time::sleep(POLL_EVERY).await;
     }
+}
+
+/// Tells whichever node is at the address of the member `id` that this cluster expects that member there.
+async fn seek(reconciler: Reconciler, cluster: GroupId, id: NodeId, member: Endpoint) {
+    let node = &reconciler.node;
+    let me = node.endpoint();
+    let survivor = Survivor {
+        cluster: Some(cluster),
+        client_address: hostport::join(&me.ip, me.client_port()),
+        peer_address: node.local_address(),
+        is_cut_off: node.is_cut_off(),
+        member_hostname: member.hostname.clone(),
+    };
+    let address = any_node_at(&peer(id, &member).address);
+    let answer = ask(&reconciler.transport, &address, &Request::SeekMember(survivor)).await;
+    reconciler.cluster().record_displaced(id, matches!(answer, Some(Answer::SecondMaster { .. })));
 }

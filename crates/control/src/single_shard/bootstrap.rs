@@ -5,8 +5,9 @@
 //! - An empty standalone node bootstraps a new group with one voter.
 //! - An empty node with peers but without `initial-members` asks the peers for a fresh replica (join.rs).
 //! - An empty node in `initial-members` polls the listed nodes. If one of them has a replica, this node asks that
-//!   replica's group for a fresh replica, which starts as a learner and then becomes a voter. If all are empty, the
-//!   first node in the list bootstraps the group, and the others wait for its invitation.
+//!   replica's group for a fresh replica, which starts as a learner and then becomes a voter. If all are empty, and no
+//!   other server has the data (survivors.rs), the first node in the list bootstraps the group. The others wait for its
+//!   invitation.
 //!
 //! Bootstrapping can be repeated after a crash. The bootstrapping node stores the group and all its replicas in its
 //! manifest before it invites the other nodes, and starts the group when all have accepted. An invited node stores its
@@ -34,8 +35,8 @@ use crate::quarantine::outdated_sole_voter;
 use crate::single_shard::initial_members::InitialMembers;
 use crate::single_shard::state::StoredGroup;
 use crate::single_shard::{join, second_master, superseded, voter_set};
-use crate::sole_voter;
 use crate::upgrade::negotiation;
+use crate::{sole_voter, survivors};
 
 /// The pause between two rounds of requests.
 const ASK_EVERY: Duration = Duration::from_millis(200);
@@ -256,6 +257,7 @@ async fn join_or_bootstrap(
     may_bootstrap: bool,
 ) -> io::Result<Identity> {
     let mut said = Vec::new();
+    let mut refusals = BTreeSet::new();
     loop {
         let (mut empty, mut formed, mut silent) = (Vec::new(), Vec::new(), Vec::new());
         for (at, (client, peer)) in listed.all.iter().enumerate().filter(|(at, _)| *at != listed.local_index) {
@@ -274,12 +276,16 @@ async fn join_or_bootstrap(
         if let Some(identity) = node.local.identity() {
             return Ok(identity);
         }
+        if formed.is_empty() {
+            formed = survivors::reachable(node, transport).await;
+        }
         for peer in formed.iter().chain(known_members) {
-            if let Some(identity) = ask_to_join(node, listed, peer, transport).await? {
+            if let Some(identity) = ask_to_join(node, listed, peer, transport, &mut refusals).await? {
                 return Ok(identity);
             }
         }
-        if may_bootstrap && formed.is_empty() && silent.is_empty() && listed.local_index == 0 {
+        let is_due = may_bootstrap && formed.is_empty() && silent.is_empty() && listed.local_index == 0;
+        if is_due && survivors::may_bootstrap(node, transport, &listed.others()).await {
             let identity = bootstrap(node, initial_voters(node.id(), listed, &empty), listed.local_index);
             node.local.save_identity(&identity)?;
             return Ok(identity);
@@ -320,12 +326,13 @@ fn bootstrap(node: &ControlPlane, nodes: Vec<(NodeId, String, String)>, local: u
 }
 
 /// Asks an existing group to admit a fresh replica on this node. Asks the member `first`, and follows redirects to the
-/// leader.
+/// leader. Logs each of the `refusals` once.
 async fn ask_to_join(
     node: &ControlPlane,
     listed: &InitialMembers,
     first: &PeerAddress,
     transport: &PeerTransport,
+    refusals: &mut BTreeSet<String>,
 ) -> io::Result<Option<Identity>> {
     let (client_address, local) = listed.local();
     let (peer_address, replica) = (local.address.clone(), ReplicaId(node.random.next_u64()));
@@ -341,7 +348,7 @@ async fn ask_to_join(
                 return Ok(Some(identity));
             }
             Some(Answer::AskAt(address)) => peer = any_node_at(&address),
-            Some(Answer::Refused(why)) => {
+            Some(Answer::Refused(why)) if refusals.insert(why.clone()) => {
                 tracing::info!(why, "the group does not admit this node yet");
                 return Ok(None);
             }

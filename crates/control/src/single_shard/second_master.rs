@@ -10,7 +10,6 @@
 //! A member that has lost its directory may also have followed an outdated `replicaof` into an unrelated shard. It keeps
 //! serving, because an operator may have moved it on purpose, and both shards report the problem.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -22,9 +21,10 @@ use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask;
 use crate::single_shard::conflict::{Rival, RivalRole};
 use crate::single_shard::join;
-use crate::single_shard::sought::{self, SoughtServer};
+use crate::single_shard::sought::SoughtServer;
 use crate::single_shard::state::PeerAccess;
 use crate::sole_voter;
+use crate::survivors::{Survivor, may_have_remote_peers};
 
 /// For this long after its bootstrap, a server yields to a replica.
 const NEW_FOR_NS: u64 = 30_000_000_000;
@@ -41,7 +41,7 @@ pub fn may_have_lost_directory(node: &ControlPlane) -> bool {
     let Some(since_ns) = shard.bootstrapped_ns.get().map(|at_ns| shard.first_led_ns.get().unwrap_or(at_ns)) else {
         return false;
     };
-    let is_expected = shard.is_expected.load(Ordering::Relaxed);
+    let is_expected = node.survivors.is_expected();
     let is_sought = is_expected || shard.is_sought.load(Ordering::Relaxed);
     let held_ns = if is_sought { NOTIFIED_WITHIN_NS } else { FOUND_WITHIN_NS };
     node.clock.monotonic_ns().saturating_sub(*since_ns) < held_ns
@@ -71,25 +71,6 @@ pub(crate) fn refuses(node: &ControlPlane, class: Class, message: &Bytes) -> boo
         return false;
     }
     class != Class::Control || !matches!(Request::decode(message), Some(Request::SecondMaster { .. }))
-}
-
-/// Peers on other machines need a secret or TLS.
-fn may_have_remote_peers(node: &ControlPlane) -> bool {
-    let settings = node.config.current();
-    !settings.peer_secret().is_empty() || settings.encrypts_peers()
-}
-
-/// The client ports of the other servers of this shard, if they must all be on this machine.
-pub fn local_member_ports(node: &ControlPlane) -> BTreeSet<u16> {
-    if node.single_shard().is_none() || may_have_remote_peers(node) {
-        return BTreeSet::new();
-    }
-    sought::known_ports(node)
-}
-
-/// Records that this server's port is among the [`local_member_ports`] of another server.
-pub fn record_expected(node: &ControlPlane) {
-    node.single_shard().iter().for_each(|shard| shard.is_expected.store(true, Ordering::Relaxed));
 }
 
 /// Records that another server looks for a member at this address.
@@ -126,6 +107,18 @@ pub async fn notify_second_master(node: &ControlPlane, server: &SoughtServer) ->
     if has_answered && status.is_membership_committed {
         // The server may be in this very group, but on an outdated directory. It then stops.
         ask(transport, peer, &Request::Membership { group, index: status.membership_index }).await;
+    }
+    if answer == Some(Answer::NotNow) {
+        // The server may be one of the `initial-members` that has returned empty.
+        let me = node.peering_member(me.replica).unwrap_or_else(|| me.clone());
+        let survivor = Survivor {
+            cluster: None,
+            client_address: node.client_address(&me),
+            peer_address: me.peer_address,
+            is_cut_off: false,
+            member_hostname: String::new(),
+        };
+        ask(transport, peer, &Request::SeekMember(survivor)).await;
     }
     let found = match answer {
         Some(Answer::SecondMaster { address, serves: true }) => Some((address, RivalRole::Master)),

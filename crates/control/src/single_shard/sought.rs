@@ -33,7 +33,7 @@ pub fn sought_servers(node: &ControlPlane) -> Vec<SoughtServer> {
 }
 
 /// The client ports of the servers that belong to this shard, or did before a recovery.
-pub(super) fn known_ports(node: &ControlPlane) -> BTreeSet<u16> {
+pub(crate) fn known_ports(node: &ControlPlane) -> BTreeSet<u16> {
     let status = node.home().status();
     let members = status.voters.values().chain(status.learners.values());
     let others = members.filter(|member| member.node != node.id() && !member.is_vote_only);
@@ -60,8 +60,8 @@ fn silent_members(node: &ControlPlane) -> Vec<Member> {
     let is_silent = |member: &&Member| match master {
         _ if member.replica == group.me().replica => false,
         _ if status.leads() => is_long(heard_ms.get(&member.replica).copied()),
-        Some(master) => master.replica == member.replica && is_long(group.silent_ms()),
-        None => status.voters.contains_key(&member.replica),
+        Some(_) if !is_long(group.silent_ms()) => false,
+        _ => status.voters.contains_key(&member.replica),
     };
     status.voters.values().chain(status.learners.values()).filter(is_silent).cloned().collect()
 }

@@ -42,8 +42,6 @@ pub(crate) struct SingleShard {
     pub(crate) first_led_ns: OnceLock<u64>,
     /// Whether another server has looked for a member at this address.
     pub(super) is_sought: AtomicBool,
-    /// Whether a server on this machine knew a member at this port when this process started.
-    pub(super) is_expected: AtomicBool,
     pub(super) open_port: OpenPort,
     /// Whether the peer port is open only with [`PeerAccess::Restricted`].
     pub(super) is_port_restricted: AtomicBool,
@@ -77,7 +75,6 @@ impl SingleShard {
             bootstrapped_ns: OnceLock::new(),
             first_led_ns: OnceLock::new(),
             is_sought: AtomicBool::new(false),
-            is_expected: AtomicBool::new(false),
             open_port,
             is_port_restricted: AtomicBool::new(false),
             first_peering: Mutex::new(first_peering),

@@ -4,6 +4,7 @@
 pub(crate) mod announced;
 mod availability;
 mod next_start;
+mod second_master;
 mod sentinels;
 mod warnings;
 
@@ -12,7 +13,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use admin_api::{Problem, Warning, short_id};
-use control::{Rival, RivalRole};
 use platform::TLS_FILES_STATUS;
 use raft::{Clock as _, DiskFault, Group};
 use shard::{Replica, RunningScripts};
@@ -20,6 +20,7 @@ use shard::{Replica, RunningScripts};
 use crate::service::Service;
 pub(super) use availability::needed_nodes;
 pub(super) use next_start::NextStart;
+pub(super) use second_master::advice_while_empty;
 pub(super) use sentinels::needed_by_sentinels;
 pub(super) use warnings::warnings;
 
@@ -61,10 +62,11 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
     }
     found.extend(replicas.iter().filter_map(of_replica));
     found.extend(replicas.iter().filter_map(|replica| availability::of_availability(node, replica)));
-    let conflict = of_rival(node).or_else(|| sentinels::of_second_master(node));
+    let conflict = second_master::of_rival(node).or_else(|| sentinels::of_second_master(node));
     // REPLICAOF ends a conflict, so the operator has to see why it fails.
     let source = of_source(node).filter(|_| conflict.is_none() || source_failure(node).is_some());
     found.extend(conflict.into_iter().chain(source));
+    found.extend(second_master::of_other_cluster(node));
     if leads && is_paused(node) {
         let paused =
             problem("member", "holds back writes after CLIENT PAUSE".to_owned(), "wait, or send CLIENT UNPAUSE");
@@ -121,58 +123,6 @@ fn of_two_nodes(node: &Service) -> Option<Problem> {
     cluster.topology().filter(|topology| topology.staying_count() == 2 && topology.replication_factor() > 1)?;
     let text = "is one of only two nodes, so each shard has one voter, and cannot fail over".to_owned();
     Some(Problem { allows_restart: true, ..problem("member", text, "add a third node") })
-}
-
-fn of_rival(node: &Service) -> Option<Problem> {
-    const PROMOTE: &str = "start the other servers, so that the shard fails over. A promotion may lose their last writes. If they are gone for good, send";
-    const SAVE: &str = "if it has keys that you need, save them with BGSAVE and move the file out of its dir";
-    if let Some(rival) = node.control.superseded_by() {
-        let Rival { address, role, .. } = &rival;
-        let advice = match role {
-            RivalRole::Replica => {
-                format!(
-                    "{PROMOTE} {address} REPLICAOF NO ONE; if it answers -LOADING, stop it and run `cairn-admin recover --dir` there. Then send NODE REPLICAOF with that address"
-                )
-            }
-            _ => format!("{SAVE}. Then send it REPLICAOF with that address"),
-        };
-        let text = format!("serves no data, because {rival}");
-        return Some(Problem { is_outage: true, ..problem("leader", text, &advice) });
-    }
-    let Rival { address, member, role } = control::recent_rival(&node.control)?;
-    let (text, advice) = match (node.control.home().leads(), role) {
-        (_, RivalRole::ForeignReplica) => (
-            format!("has lost the member {address} to another shard, so clients read other data there"),
-            format!("to get it back, start {address} with an empty dir and with replicaof set to NODE. Otherwise run `cairn-admin remove {address}`"),
-        ),
-        (_, RivalRole::ForeignMaster) => (
-            format!("is also a member in the shard of {address}, whose clients read other data here"),
-            format!("if it belongs there, start NODE with an empty dir and with replicaof set to {address}. Otherwise run `cairn-admin remove NODE` against {address}"),
-        ),
-        (true, RivalRole::Master) => (
-            format!("and {address} are both masters, with different data"),
-            match node.control.is_peered() || node.config.current().initial_members.is_empty() {
-                true => "compare their keys. The one that you send REPLICAOF with the address of the other DISCARDS its data",
-                false => "compare their keys. The one that you restart with an empty dir copies the data of the other",
-            }
-            .to_owned(),
-        ),
-        (true, RivalRole::Replica) => (
-            format!("has other data than the replica {address}, whose master was at its address"),
-            format!("if NODE has the right data, restart {address} with an empty dir. Otherwise send {address} REPLICAOF NO ONE, and NODE REPLICAOF with that address"),
-        ),
-        (true, RivalRole::Superseded) => (
-            format!("has superseded {address}, which has returned without the data"),
-            format!("{SAVE}. Then send {address} REPLICAOF with the address NODE. If it is meant to be another shard, run `cairn-admin remove {address}`, and send it REPLICAOF NO ONE"),
-        ),
-        (false, _) if node.control.home().is_in_touch() => return None,
-        (false, _) => (
-            format!("has lost its master: {address} has returned without the data"),
-            format!("{PROMOTE} NODE REPLICAOF NO ONE. Save the keys of {address} that you need with BGSAVE, move the file out of its dir, and then send it REPLICAOF with the address NODE"),
-        ),
-    };
-    let member = member.map(|id| id.to_string()).unwrap_or_default();
-    Some(Problem { node: member, ..problem("leader", text, &advice) })
 }
 
 /// A server that follows Redis or Valkey takes no writes, and its copy is asynchronous.

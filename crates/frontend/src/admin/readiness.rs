@@ -77,6 +77,9 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
         // Load balancers must send clients elsewhere BEFORE the node is removed, because it then serves nobody.
         _ if is_drained => "this node is drained",
         _ if !is_member => "this node is not a member of its cluster",
+        _ if let Some(survivor) = control::awaited_survivor(&node.control) => {
+            &format!("waiting to join {survivor}, which has the data")
+        }
         _ if !missing.is_empty() => &format!("waiting for the initial members {}", missing.join(" ")),
         _ if !node.is_serving() && !awaited.is_empty() => &format!("waiting for the voters {}", awaited.join(" ")),
         _ if !node.control.is_loaded() && node.control.has_peers() => "loading data, or waiting for other nodes",

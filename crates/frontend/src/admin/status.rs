@@ -10,6 +10,7 @@ use resp::ErrorLine;
 use slot::{SLOT_COUNT, SlotSet};
 use topology::{Group, NodeId, OperationKind, ShardId, SlotMigration, Standing, Topology, View};
 
+use super::health::advice_while_empty;
 use super::{ANSWER_WITHIN, Answer, CallResult, Unanswered, ask, stuck_replicas};
 use crate::error_reply::superseded;
 use crate::service::Service;
@@ -55,7 +56,13 @@ pub(crate) async fn cluster_status(node: &Service) -> CallResult<Cluster> {
             Some(master) => ErrorLine::new(format!("LOADING {}", superseded(&master))),
             None if node.stats.tiering.is_stuck() => WAITS_FOR_SPACE.into(),
             None if node.control.stands_alone() => LOADS_ALONE.into(),
-            None => WAITS_FOR_MEMBERS.into(),
+            None => match control::awaited_survivor(&node.control) {
+                Some(survivor) => ErrorLine::new(format!(
+                    "LOADING This server is empty, and waits to join {survivor}, which has the data: {}",
+                    advice_while_empty(&survivor)
+                )),
+                None => WAITS_FOR_MEMBERS.into(),
+            },
         })?,
     };
     cluster.nodes.sort_by(|one, other| one.address.cmp(&other.address));

@@ -77,6 +77,8 @@ impl Request {
             | Self::ReadableShards
             | Self::SecondMaster { .. }
             | Self::Membership { .. }
+            | Self::SeekMember(_)
+            | Self::MayBootstrap
             | Self::MissedChanges { .. }
             | Self::Check { .. } => out.with_bytes(PROTO, &self.to_proto()),
             Self::Promote(group) => out.about(72, *group),

@@ -10,6 +10,7 @@ use super::{Answer, Request};
 use crate::failover::profile::Candidacy;
 use crate::generated::check_request::Query;
 use crate::generated::{self as proto, Empty, Numbers};
+use crate::survivors::Survivor;
 
 const RELEASED: &str = "compat.rs encodes the messages of released versions";
 
@@ -39,6 +40,14 @@ impl Request {
             Self::SecondMaster { group, sender, leads } => {
                 Kind::SecondMaster(proto::SecondMasterRequest { group: bytes_of(group), sender, leads })
             }
+            Self::SeekMember(survivor) => Kind::SeekMember(proto::SeekMemberRequest {
+                cluster: survivor.cluster.map(bytes_of),
+                client_address: survivor.client_address,
+                peer_address: survivor.peer_address,
+                is_cut_off: survivor.is_cut_off,
+                member_hostname: survivor.member_hostname,
+            }),
+            Self::MayBootstrap => Kind::MayBootstrap(Empty {}),
             Self::Membership { group, index } => {
                 Kind::Membership(proto::MembershipRequest { group: bytes_of(group), index })
             }
@@ -73,6 +82,17 @@ impl Request {
             Kind::SecondMaster(proto::SecondMasterRequest { group, sender, leads }) => {
                 Self::SecondMaster { group: id_of(group)?, sender, leads }
             }
+            Kind::SeekMember(request) => Self::SeekMember(Survivor {
+                cluster: match request.cluster {
+                    Some(cluster) => Some(id_of(cluster)?),
+                    None => None,
+                },
+                client_address: request.client_address,
+                peer_address: request.peer_address,
+                is_cut_off: request.is_cut_off,
+                member_hostname: request.member_hostname,
+            }),
+            Kind::MayBootstrap(_) => Self::MayBootstrap,
             Kind::Membership(proto::MembershipRequest { group, index }) => {
                 Self::Membership { group: id_of(group)?, index }
             }
