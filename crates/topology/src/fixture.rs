@@ -7,7 +7,7 @@ use slot::{Slot, SlotRange, SlotSet};
 
 use crate::{
     Change, ClusterId, Endpoint, Group, InitialNode, Liveness, MemberStep, Members, NodeId, Outcome, QUIET_MS,
-    ReplicaId, ShardId, Standing, Topology, next_step, plan,
+    ReplicaId, ShardId, Standing, Topology, VoterCount, next_step, plan,
 };
 
 pub(crate) fn slots(text: &str) -> SlotSet {
@@ -177,7 +177,7 @@ impl World {
         }
         members.caught_up = members.learners.iter().filter(|id| is_live(id)).copied().collect();
         self.at += 1;
-        match next_step(&replicas, members) {
+        match next_step(&replicas, members, VoterCount::Odd) {
             None => return false,
             Some(MemberStep::AddLearner(id, on)) => {
                 assert!(replicas.iter().any(|replica| replica.id == id && replica.node == on));

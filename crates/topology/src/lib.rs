@@ -62,7 +62,7 @@ pub use codec::{FIRST_FORMAT, NEWEST_FORMAT, WITH_RECOVERIES};
 pub use failure_domains::{Risk, pair};
 pub use ids::{ClusterId, Group, NodeId, ReplicaId, ShardId};
 pub use member::{Endpoint, Node, Replica, Standing};
-pub use membership::{MemberStep, Members, next_step};
+pub use membership::{MemberStep, Members, VoterCount, next_step};
 pub use migration::{MigrationId, MigrationPhase, MigrationResult, MigrationSide, NewMigration, SlotMigration};
 pub use operations::{Operation, OperationKind, OperationState, Remaining, balance, next_steps};
 pub use placement::{LIVE_WITHIN_MS, Liveness, QUIET_MS, plan, promote, release};

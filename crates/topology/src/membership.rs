@@ -3,7 +3,7 @@
 //!
 //! Learners are added first. When every desired voter is already a voter or has caught up, all voters are changed
 //! together. Then undesired members are removed. So a new voter is added before the one that it
-//! replaces is removed, and the number of voters is odd before and after the change.
+//! replaces is removed.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +18,15 @@ pub struct Members {
     pub learners: BTreeSet<ReplicaId>,
     /// The members that have caught up, so that commits would not wait long for them.
     pub caught_up: BTreeSet<ReplicaId>,
+}
+
+/// How many voters a change may leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VoterCount {
+    /// An odd number. The group keeps its voters while an even number is desired.
+    Odd,
+    /// Any number but zero.
+    Any,
 }
 
 /// The next membership change that a Raft group's leader should make.
@@ -40,7 +49,7 @@ pub enum MemberStep {
 /// `replicas` are the group's replicas in the topology ([`Topology::replicas`](crate::Topology::replicas)). Call this
 /// only while no membership change is running, and again after each step. A leader that should not be a voter transfers
 /// its leadership before the step that removes it.
-pub fn next_step(replicas: &[Replica], members: &Members) -> Option<MemberStep> {
+pub fn next_step(replicas: &[Replica], members: &Members, count: VoterCount) -> Option<MemberStep> {
     let is_member = |id| members.voters.contains(id) || members.learners.contains(id);
     let wanted = || replicas.iter().filter(|replica| replica.wanted != Standing::Absent);
     if let Some(missing) = wanted().find(|replica| !is_member(&replica.id)) {
@@ -49,7 +58,11 @@ pub fn next_step(replicas: &[Replica], members: &Members) -> Option<MemberStep> 
     let voters: BTreeSet<ReplicaId> =
         wanted().filter(|replica| replica.wanted == Standing::Voter).map(|replica| replica.id).collect();
     let are_ready = voters.iter().all(|id| members.voters.contains(id) || members.caught_up.contains(id));
-    if voters != members.voters && voters.len() % 2 == 1 && are_ready {
+    let is_allowed = match count {
+        VoterCount::Odd => voters.len() % 2 == 1,
+        VoterCount::Any => !voters.is_empty(),
+    };
+    if voters != members.voters && is_allowed && are_ready {
         return Some(MemberStep::ChangeVoters(voters));
     }
     let is_wanted = |id: &&ReplicaId| wanted().any(|replica| replica.id == **id);

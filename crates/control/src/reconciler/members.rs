@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft::{Group, GroupError, Member, NodeId, Status};
-use topology::{Change, Endpoint, MemberStep, Members, ReplicaId, Standing, Topology, generation_of, next_step};
+use topology::{
+    Change, Endpoint, MemberStep, Members, ReplicaId, Standing, Topology, VoterCount, generation_of, next_step,
+};
 
 /// How long one step of a membership change may take. After that it is tried again.
 const STEP_WITHIN: Duration = Duration::from_secs(5);
@@ -46,7 +48,7 @@ pub(super) async fn change_members(
         return None;
     }
     let present = members(&status);
-    match next_step(topology.replicas(of), &present)? {
+    match next_step(topology.replicas(of), &present, VoterCount::Odd)? {
         MemberStep::AddLearner(_, node)
             if is_outvoted && status.voters.values().all(|voter| voter.node.0 != node.0) =>
         {

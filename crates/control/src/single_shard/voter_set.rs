@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use raft::{Clock, Group, Member, ReplicaId, Status};
 use shard::Replica;
-use topology::{MemberStep, Members, Standing, next_step};
+use topology::{MemberStep, Members, Standing, VoterCount, next_step};
 
 use crate::check::is_outvoted;
 use crate::control_plane::ControlPlane;
@@ -209,13 +209,10 @@ async fn take_step(node: &ControlPlane, group: &Group, status: &Status, local: M
 /// The next change towards the voters that `seen` should have.
 fn choose_step(node: &ControlPlane, status: &Status, seen: &[(Member, MemberState)]) -> Option<MemberStep> {
     let all: Vec<MemberState> = seen.iter().map(|(_, of)| *of).collect();
-    let do_all_vote = are_initial_members(node, seen.iter().map(|(member, _)| member));
-    let voters = if do_all_vote { all_voters(&all) } else { voters(&all) };
-    // `next_step` only makes odd numbers of voters.
-    let is_ready = |id| status.voters.contains_key(id) || status.caught_up.contains(id);
-    if do_all_vote && !voters.iter().eq(status.voters.keys()) && voters.iter().all(is_ready) {
-        return Some(MemberStep::ChangeVoters(voters.iter().map(|id| topology::ReplicaId(id.0)).collect()));
-    }
+    let (voters, count) = match are_initial_members(node, seen.iter().map(|(member, _)| member)) {
+        true => (all_voters(&all), VoterCount::Any),
+        false => (voters(&all), VoterCount::Odd),
+    };
     let replica = |(member, of): &(Member, MemberState)| {
         let is = match (status.voters.contains_key(&of.replica), status.learners.contains_key(&of.replica)) {
             (true, _) => Standing::Voter,
@@ -235,7 +232,7 @@ fn choose_step(node: &ControlPlane, status: &Status, seen: &[(Member, MemberStat
     let replicas: Vec<topology::Replica> = seen.iter().map(replica).collect();
     let ids = |members: &BTreeMap<ReplicaId, Member>| members.keys().map(|id| topology::ReplicaId(id.0)).collect();
     let caught_up = status.caught_up.iter().map(|id| topology::ReplicaId(id.0)).collect();
-    next_step(&replicas, &Members { voters: ids(&status.voters), learners: ids(&status.learners), caught_up })
+    next_step(&replicas, &Members { voters: ids(&status.voters), learners: ids(&status.learners), caught_up }, count)
 }
 
 /// On the leader: makes sure that a member votes, so that leadership can be transferred to it.
@@ -270,15 +267,15 @@ pub(crate) async fn grant_vote(node: &ControlPlane, led: &Replica, to: ReplicaId
 /// Whether this module chooses the voters. A shard of `initial-members` keeps them until it gets other members.
 pub fn chooses_voters(node: &ControlPlane) -> bool {
     let Some(shard) = node.single_shard() else { return false };
-    node.is_peered() || {
+    let is_changing = || {
+        let voter_set = shard.voter_set.lock();
+        !voter_set.applicants.is_empty() || !voter_set.leaving.is_empty()
+    };
+    let has_later_members = || {
         let status = node.home().status();
-        let is_changing = || {
-            let voter_set = shard.voter_set.lock();
-            !voter_set.applicants.is_empty() || !voter_set.leaving.is_empty()
-        };
-        node.process.member_index.is_some()
-            && (is_changing() || !are_initial_members(node, status.voters.values().chain(status.learners.values())))
-    }
+        !are_initial_members(node, status.voters.values().chain(status.learners.values()))
+    };
+    node.is_peered() || node.process.member_index.is_some() && (is_changing() || has_later_members())
 }
 
 /// Whether this server lists all these members in `initial-members`. They all vote then, even if their number is even.

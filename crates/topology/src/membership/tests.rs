@@ -27,41 +27,52 @@ fn a_voter_is_replaced() {
     let replicas =
         [replica(1, Voter, Voter), replica(2, Voter, Voter), replica(3, Voter, Absent), replica(4, Absent, Voter)];
     let next = |voters: &[u64], learners: &[u64], caught_up: &[u64]| {
-        next_step(&replicas, &members(voters, learners, caught_up))
+        next_step(&replicas, &members(voters, learners, caught_up), VoterCount::Odd)
     };
     assert_eq!(next(&[1, 2, 3], &[], &[]), Some(MemberStep::AddLearner(ReplicaId(4), node(4))));
     // The membership is confirmed, so that the topology knows the learner. There is no further step until the learner
     // has caught up.
     assert_eq!(next(&[1, 2, 3], &[4], &[]), Some(MemberStep::Confirm));
     let told = [replicas[0], replicas[1], replicas[2], replica(4, Learner, Voter)];
-    assert_eq!(next_step(&told, &members(&[1, 2, 3], &[4], &[])), None);
+    assert_eq!(next_step(&told, &members(&[1, 2, 3], &[4], &[]), VoterCount::Odd), None);
     assert_eq!(next(&[1, 2, 3], &[4], &[4]), Some(MemberStep::ChangeVoters(ids(&[1, 2, 4]))));
     assert_eq!(next(&[1, 2, 4], &[3], &[]), Some(MemberStep::RemoveLearners(ids(&[3]))));
     assert_eq!(next(&[1, 2, 4], &[], &[]), Some(MemberStep::Confirm));
     let done = [replica(1, Voter, Voter), replica(2, Voter, Voter), replica(4, Voter, Voter)];
-    assert_eq!(next_step(&done, &members(&[1, 2, 4], &[], &[])), None);
+    assert_eq!(next_step(&done, &members(&[1, 2, 4], &[], &[]), VoterCount::Odd), None);
 }
 
 #[test]
 fn an_even_number_of_voters_is_waited_out() {
     let replicas = [replica(1, Voter, Voter), replica(2, Voter, Voter), replica(3, Voter, Absent)];
-    assert_eq!(next_step(&replicas, &members(&[1, 2, 3], &[], &[])), None);
+    assert_eq!(next_step(&replicas, &members(&[1, 2, 3], &[], &[]), VoterCount::Odd), None);
+    let step = next_step(&replicas, &members(&[1, 2, 3], &[], &[]), VoterCount::Any);
+    assert_eq!(step, Some(MemberStep::ChangeVoters(ids(&[1, 2]))));
     let nobody = [replica(1, Voter, Learner), replica(2, Voter, Learner)];
-    assert_eq!(next_step(&nobody, &members(&[1, 2], &[], &[])), None);
+    assert_eq!(next_step(&nobody, &members(&[1, 2], &[], &[]), VoterCount::Odd), None);
 }
 
 #[test]
 fn what_the_topology_does_not_know_is_removed() {
     let replicas = [replica(1, Voter, Voter)];
-    assert_eq!(next_step(&replicas, &members(&[1], &[9], &[])), Some(MemberStep::RemoveLearners(ids(&[9]))));
-    assert_eq!(next_step(&replicas, &members(&[1, 9, 8], &[], &[])), Some(MemberStep::ChangeVoters(ids(&[1]))));
+    assert_eq!(
+        next_step(&replicas, &members(&[1], &[9], &[]), VoterCount::Odd),
+        Some(MemberStep::RemoveLearners(ids(&[9])))
+    );
+    assert_eq!(
+        next_step(&replicas, &members(&[1, 9, 8], &[], &[]), VoterCount::Odd),
+        Some(MemberStep::ChangeVoters(ids(&[1])))
+    );
 }
 
 #[test]
 fn a_dismissed_voter_stays_until_the_others_are_ready() {
     let replicas = [replica(1, Voter, Voter), replica(2, Learner, Voter), replica(3, Learner, Voter)];
-    assert_eq!(next_step(&replicas, &members(&[1], &[2, 3], &[2])), None);
-    assert_eq!(next_step(&replicas, &members(&[1], &[2, 3], &[2, 3])), Some(MemberStep::ChangeVoters(ids(&[1, 2, 3]))));
+    assert_eq!(next_step(&replicas, &members(&[1], &[2, 3], &[2]), VoterCount::Odd), None);
+    assert_eq!(
+        next_step(&replicas, &members(&[1], &[2, 3], &[2, 3]), VoterCount::Odd),
+        Some(MemberStep::ChangeVoters(ids(&[1, 2, 3])))
+    );
 }
 
 fn a_standing() -> impl Strategy<Value = Standing> {
@@ -93,7 +104,7 @@ proptest! {
                 prop_assert!(round < 99, "the loop never returns");
                 let behind = if round < 20 { lagging.next().unwrap_or(0) } else { 0 };
                 is.caught_up = is.learners.iter().copied().filter(|id| behind >> id.0 & 1 == 0).collect();
-                match next_step(&replicas, &is) {
+                match next_step(&replicas, &is, VoterCount::Odd) {
                     None if behind != 0 => {}
                     None => break,
                     Some(MemberStep::AddLearner(id, on)) => {
