@@ -123,8 +123,8 @@ impl Disk {
     }
 
     /// A flag that is set if another program seems to have truncated sled's file.
-    pub(crate) fn sled_truncation(&self) -> Arc<AtomicBool> {
-        self.sled.may_be_truncated()
+    pub(crate) fn may_sled_be_truncated(&self) -> Arc<AtomicBool> {
+        self.sled.may_sled_be_truncated()
     }
 
     /// A flag that is true while sled applies a large batch.

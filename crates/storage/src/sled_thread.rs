@@ -210,7 +210,7 @@ struct Shared {
     /// True while the queue has a large batch; there is at most one. Changed only under the lock of `state`.
     has_large: Arc<AtomicBool>,
     /// Set at each sign that another program has truncated sled's file. The watchdog clears it.
-    may_be_truncated: Arc<AtomicBool>,
+    may_sled_be_truncated: Arc<AtomicBool>,
 }
 
 impl Shared {
@@ -308,8 +308,8 @@ impl SledThread {
     }
 
     /// A flag that this thread sets if another program seems to have truncated sled's file.
-    pub(crate) fn may_be_truncated(&self) -> Arc<AtomicBool> {
-        Arc::clone(&self.shared.may_be_truncated)
+    pub(crate) fn may_sled_be_truncated(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.shared.may_sled_be_truncated)
     }
 
     /// Whether a requested sync is still running.
@@ -361,7 +361,7 @@ fn run(shared: &Shared, db: &sled::Db, file: &File, start: u64, reserve: &Reserv
     let look = |truncation: &mut TruncationWatch| {
         // A trial also reports a file that cannot be read.
         if truncation.has_sign(file, now()).unwrap_or(true) {
-            shared.may_be_truncated.store(true, Ordering::Relaxed);
+            shared.may_sled_be_truncated.store(true, Ordering::Relaxed);
         }
     };
     loop {

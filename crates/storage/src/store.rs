@@ -104,7 +104,7 @@ impl Store {
             may_upgrade: AtomicBool::new(false),
             health: DiskHealth::default(),
             samples: disk.journal_samples(),
-            may_sled_be_truncated: disk.sled_truncation(),
+            may_sled_be_truncated: disk.may_sled_be_truncated(),
             watchdog: std::sync::OnceLock::new(),
             damage: KnownDamage::default(),
             on_sync: std::sync::OnceLock::new(),
