@@ -180,11 +180,12 @@ fn a_replica_must_not_stop_while_it_becomes_the_second_voter() {
     let master = trio.leader();
     // The replica does not vote while it copies this.
     assert_eq!(trio.nodes[master].client().run("SETRANGE large 20000000 x"), Value::Integer(20_000_001));
-    trio.nodes.iter_mut().for_each(Server::kill);
+    let [replica, third] = trio.others(master)[..] else { panic!("two followers") };
+    trio.nodes[master].kill();
+    trio.nodes[third].kill();
+    wipe(&mut trio.nodes[replica]);
     Admin::offline().does(&format!("recover --dir {} --force", trio.nodes[master].directory().join("data").display()));
     trio.nodes[master].restart();
-    let replica = trio.others(master)[0];
-    std::fs::remove_dir_all(trio.nodes[replica].directory().join("data")).expect("the server has created it");
     trio.nodes[replica].relaunch();
     let (admin, question) =
         (Admin::of([&trio.nodes[master]]), format!("ok-to-stop {}", address(trio.nodes[replica].port)));

@@ -143,8 +143,8 @@ fn open(io: &Rc<Io>, pubsub: &Rc<PubSub>, wake_queue: &Arc<WakeQueue>, Accepted 
     let mut session = Session::new(Arc::clone(&io.node), client, Arc::clone(&io.tally), subscriptions);
     session.is_admin = socket.is_admin();
     let wake_queue = (route.is_backend || session.proxy.is_proxy_client()).then(|| Arc::clone(wake_queue));
+    let admin_token = session.is_admin.then(|| Rc::clone(&io.group_commit.admin_token));
     let connection = Box::new(Connection::new(Rc::clone(io), (route, Rc::clone(&mailbox)), session));
-    let admin_token = socket.is_admin().then(|| Rc::clone(&io.group_commit.admin_token));
     drop(tasks::spawn(async move {
         match mailbox.unless_closed(socket.open()).await {
             // Serve the connection in a new task. That task is smaller than one that also holds the state for opening

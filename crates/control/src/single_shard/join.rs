@@ -96,10 +96,12 @@ pub fn invite_peers(node: &ControlPlane, host: &str) -> Result<String, NotDone> 
 /// Whether the server at this peer address belongs to a different shard than this server. `None` if that is
 /// unknown.
 pub async fn has_other_shard(node: &ControlPlane, peer: &str) -> Option<bool> {
-    match ask(node.transport()?, &any_node_at(peer), &Request::Probe).await? {
-        Answer::Node { group, .. } => Some(group? != node.local.identity()?.group),
-        _ => None,
-    }
+    Some(group_at(node.transport()?, &any_node_at(peer)).await? != node.local.identity()?.group)
+}
+
+/// The group of a peer; `None` if it has none, or does not answer.
+async fn group_at(transport: &PeerTransport, peer: &PeerAddress) -> Option<GroupId> {
+    if let Answer::Node { group, .. } = ask(transport, peer, &Request::Probe).await? { group } else { None }
 }
 
 /// Abandons this server's data in order to join the shard of the server at the address `peer`. The node must
@@ -242,9 +244,7 @@ pub(crate) async fn watch_admission(node: Arc<ControlPlane>, group: raft::Group,
         for peer in known_addresses(&node, members).iter().map(|address| any_node_at(address)) {
             // Another group would list this replica, which never follows it. A vote-only member still asks, because its
             // Sentinel may watch another master by now.
-            let Some(Answer::Node { group: Some(theirs), .. }) = ask(&transport, &peer, &Request::Probe).await else {
-                continue;
-            };
+            let Some(theirs) = group_at(&transport, &peer).await else { continue };
             let request = Request::Follow(me.clone());
             let is_asked = theirs == group.id() || me.is_vote_only && !theirs.continues(group.id());
             if is_asked && ask_leader(&transport, theirs, &peer, &request).await == Some(Answer::NotNow) {
@@ -270,10 +270,7 @@ pub(super) async fn ask_leader(
         Answer::AskAt(leader) => {
             let leader = any_node_at(&leader);
             // The leader may have lost its directory, and lead another group by now.
-            let Answer::Node { group: theirs, .. } = ask(transport, &leader, &Request::Probe).await? else {
-                return None;
-            };
-            if theirs == Some(group) { ask(transport, &leader, request).await } else { None }
+            if group_at(transport, &leader).await? == group { ask(transport, &leader, request).await } else { None }
         }
         answer => Some(answer),
     }
