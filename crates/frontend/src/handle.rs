@@ -1,55 +1,43 @@
-//! The handle of the frontend: starts the I/O threads, passes accepted connections to them, and stops them. [`Setup`]
-//! holds the client-side state that must exist before the node has any replica.
+//! The handle of the frontend: starts the I/O threads, passes accepted connections to them, and stops them.
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use acl::{Reason, User};
 use adapters::Transport;
 use adapters::sentinel::SentinelState;
-use config::{Config, is_secret};
-use control::{ControlPlane, Subscribers, TopologyObserver};
+use config::Config;
+use control::ControlPlane;
 use platform::tasks::Spawner;
-use platform::{Certificates, Connect, CreateFile, DynClock, NodeThread, ReadFile, Socket, Threads};
+use platform::{Certificates, Connect, CreateFile, NodeThread, ReadFile, Socket, Threads};
 use proxy::ProxyNode;
-use proxy::backend::Backend;
 use proxy::host::BackendClient;
 use proxy::message::Run;
 use raft::Clock;
 use resp::ErrorLine;
-use shard::{CheckBlocked, HUNG_UP, Inbox, Module, ReplicaHost, Revoked, ScriptAudit, Stats, StatsHooks};
+use shard::{Module, ReplicaHost};
 use tokio::sync::mpsc;
 
 use crate::admin::jobs::Launcher;
 use crate::admin::{agent, readiness};
-use crate::auth::acl_log::AclRefusals;
-use crate::auth::audit::AuditTrail;
-use crate::auth::script_audit::ScriptLines;
 use crate::auth::state::AuthState;
 use crate::client::pause::Pause;
-use crate::client::registry::Clients;
-use crate::info::memory::{MemoryProbe, ProcessMemory};
 use crate::info::metrics::metrics;
 use crate::info::process::{CpuTimes, Process};
 use crate::io_thread::{self, Accepted};
-use crate::notifier::Notifier;
 use crate::peers::Responder;
 use crate::persistence::progress::Loading;
 use crate::persistence::save_status::SaveState;
 use crate::persistence::state::PersistenceState;
 use crate::placement::Placement;
 use crate::proxy_host::NodeClients;
-use crate::pubsub::SubscriberIndex;
 use crate::queries::NodeQueries;
 use crate::replication::state::ReplicationState;
-use crate::routing::table::RoutingTable;
 use crate::scripts::NodeScripts;
 use crate::service::Service;
-use crate::session::configure_stats;
+use crate::setup::Setup;
 use crate::shutdown::{Restart, Shutdown};
-use crate::tracking::Tracking;
 
 /// The capacity of the pipe to a backend connection, in each direction.
 const PIPE_BYTES: usize = 64 << 10;
@@ -70,131 +58,6 @@ pub struct System {
     pub certificates: Certificates,
     /// Reads the configuration as the next start would. The error says why that start would not serve the data.
     pub check_configuration: fn(&Config) -> io::Result<config::Settings>,
-}
-
-/// The client-side state of a node that is starting. The node's replicas get handles to parts of it.
-pub struct Setup {
-    config: Config,
-    inboxes: Arc<[Inbox]>,
-    notifier: Arc<Notifier>,
-    clients: Arc<Clients>,
-    stats: Arc<Stats>,
-    acl_log: Arc<AclRefusals>,
-    routing_table: Arc<RoutingTable>,
-    memory: Arc<ProcessMemory>,
-    audit: Arc<AuditTrail>,
-    backend: Arc<Backend>,
-    responder: Arc<Responder>,
-}
-
-impl Setup {
-    /// Prepares for this many I/O threads.
-    pub fn new(
-        config: &Config,
-        io_threads: usize,
-        memory: MemoryProbe,
-        audit: Arc<AuditTrail>,
-        clock: &DynClock,
-    ) -> Self {
-        let clients = Arc::new(Clients::default());
-        let acl_log = Arc::new(AclRefusals::new(&clients, config, &audit));
-        let stats = Arc::new(Stats::new(stats_hooks(&clients, &acl_log, &audit, config, clock)));
-        configure_stats(&stats, config);
-        stats.memory.set_probe(memory.sample);
-        let subscriber_index = Arc::new(SubscriberIndex::new(io_threads));
-        let tracking = Arc::new(Tracking::new(Arc::clone(&clients), Arc::clone(&subscriber_index)));
-        stats.memory.measure().into_iter().for_each(|sample| tracking.limit_memory(sample.limit_bytes));
-        let notifier = Notifier::new(config, &subscriber_index, &tracking, &stats.memory);
-        Self {
-            config: config.clone(),
-            inboxes: (0..io_threads).map(|_| Inbox::default()).collect(),
-            routing_table: Arc::new(RoutingTable::new(config.clone(), Arc::clone(&clients), Arc::clone(&notifier))),
-            responder: Arc::new(Responder::new(Arc::clone(&notifier))),
-            notifier,
-            clients,
-            stats,
-            acl_log,
-            memory: Arc::new(ProcessMemory::new(memory)),
-            audit,
-            backend: Arc::default(),
-        }
-    }
-
-    /// Where shards send replies: one inbox for each I/O thread.
-    pub fn inboxes(&self) -> Arc<[Inbox]> {
-        Arc::clone(&self.inboxes)
-    }
-
-    /// The statistics of commands.
-    pub fn stats(&self) -> Arc<Stats> {
-        Arc::clone(&self.stats)
-    }
-
-    /// The observer that must be notified when the view of the cluster changes.
-    pub fn observer(&self) -> Arc<dyn TopologyObserver> {
-        Arc::clone(&self.routing_table) as Arc<dyn TopologyObserver>
-    }
-
-    /// The receiver of Pub/Sub messages and requests from other nodes.
-    pub fn subscribers(&self) -> Arc<dyn Subscribers> {
-        Arc::clone(&self.responder) as Arc<dyn Subscribers>
-    }
-
-    /// The backend that runs the commands of other nodes' proxy clients.
-    pub fn backend(&self) -> Arc<dyn control::Backend> {
-        Arc::clone(&self.backend) as Arc<dyn control::Backend>
-    }
-
-    /// Returns a callback that records the data size of all replicas, in bytes. The caller must invoke it periodically.
-    pub fn record_data_bytes(&self) -> Box<dyn Fn(u64) + Send + Sync> {
-        let memory = Arc::clone(&self.memory);
-        Box::new(move |bytes| {
-            memory.record_data_bytes(bytes);
-        })
-    }
-}
-
-/// Builds the callbacks that the statistics need: to look up a client's name, to tell which directives are secret, and
-/// to record the commands of scripts in ACL LOG and the audit log.
-fn stats_hooks(
-    clients: &Arc<Clients>,
-    acl_log: &Arc<AclRefusals>,
-    audit: &Arc<AuditTrail>,
-    config: &Config,
-    clock: &DynClock,
-) -> StatsHooks {
-    let (audit, config, clock, callers) = (Arc::clone(audit), config.clone(), clock.clone(), Arc::clone(clients));
-    let audit_script = move |client| {
-        let lines = || ScriptLines::new(Arc::clone(&audit), config.current(), callers.get(client), clock.wall_ms());
-        audit.is_on().then(|| -> Box<dyn ScriptAudit> { Box::new(lines()) })
-    };
-    let check_blocked = Some(check_blocked(Arc::clone(clients), Arc::clone(acl_log)));
-    let backends = Arc::clone(clients);
-    let ask_presence = move |client, present| {
-        if let Some(context) = backends.get(client).as_ref().and_then(|client| client.backend_context.as_ref()) {
-            context.roll_call.ask(present);
-        }
-    };
-    let (clients, acl_log) = (Arc::clone(clients), Arc::clone(acl_log));
-    let denied = move |client: u64, user: &User, reason: Reason, object: &[u8]| {
-        acl_log.record_script_refusal(client, user, reason, object);
-    };
-    StatsHooks {
-        client: Box::new(move |id| clients.address_and_name(id)),
-        is_secret,
-        denied: Box::new(denied),
-        audit_script: Box::new(audit_script),
-        check_blocked,
-        ask_presence: Box::new(ask_presence),
-    }
-}
-
-/// Builds the check that a blocked client passes before its command pops an element.
-fn check_blocked(clients: Arc<Clients>, acl_log: Arc<AclRefusals>) -> Arc<CheckBlocked> {
-    Arc::new(move |client, database, spec, arguments| match clients.get(client)?.is_gone() {
-        true => Some(Revoked::unlogged(HUNG_UP)),
-        false => acl_log.revoked(client, database, spec, arguments),
-    })
 }
 
 /// Installs the function that opens the proxy's backend connections. That function holds only weak senders to the I/O

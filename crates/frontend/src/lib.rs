@@ -3,6 +3,7 @@
 //! | module | what it does |
 //! | --- | --- |
 //! | `handle` | starts the I/O threads, and passes accepted connections to them |
+//! | `setup` | the state that must exist before the node has any replica |
 //! | `shutdown` | stops the I/O threads |
 //! | `io_thread` | runs connections |
 //! | `wake_queue` | batches the wake-ups that other threads cause on an I/O thread |
@@ -58,6 +59,7 @@ mod routing;
 mod scripts;
 mod service;
 mod session;
+mod setup;
 mod shutdown;
 mod temporary_indexes;
 mod tracking;
@@ -66,11 +68,12 @@ mod wake_queue;
 pub use adapters::sentinel::SentinelState;
 pub use admin::jobs::{Job, JobSpec, Launcher};
 pub use auth::audit::{AuditTrail, Line as AuditLine};
-pub use handle::{Frontend, Setup, System};
+pub use handle::{Frontend, System};
 pub use info::memory::{AllocatorBytes, MemoryProbe};
 pub use info::metrics::{METRICS, Metric, MetricKind};
 pub use info::process::CpuTimes;
 pub use persistence::loader::Loader;
 pub use persistence::progress::Loading;
 pub use resp::ErrorLine;
+pub use setup::Setup;
 pub use shutdown::Restart;
