@@ -119,11 +119,12 @@ fn seeks_other_host(node: &ControlPlane, survivor: &Survivor) -> bool {
 
 /// Answers [`Request::SeekMember`].
 pub(crate) fn answer(node: &ControlPlane, from: NodeId, survivor: Survivor) -> Answer {
-    if survivor.cluster.is_some() != node.cluster().is_some() {
+    let is_own_cluster = survivor.cluster.is_some() && survivor.cluster == node.shared_group();
+    if is_own_cluster || survivor.cluster.is_some() != node.cluster().is_some() {
         return Answer::NotNow;
     }
     let is_meant = !seeks_other_host(node, &survivor);
-    if has_slots(node) && survivor.cluster != node.shared_group() {
+    if has_slots(node) {
         // Keep naming the same node, because the text of a problem must not change while it lasts.
         if is_meant && foreign_survivor(node).is_none_or(|named| named == survivor.client_address) {
             *node.survivors.foreign.lock() = Some((survivor.client_address, node.clock.monotonic_ns()));
