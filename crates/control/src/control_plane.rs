@@ -39,7 +39,7 @@ use crate::quarantine::state::QuarantineState;
 use crate::replicas::resources::ReplicaResources;
 use crate::single_shard::conflict::Rival;
 use crate::single_shard::state::{OpenPort, SingleShard};
-use crate::survivors::Survivors;
+use crate::survivors::state::Survivors;
 use crate::upgrade::formats::{FormatAgreement, Formats};
 use crate::zone_readers::table::ZoneReaders;
 

@@ -138,7 +138,7 @@ pub use single_shard::voter_set::{
 };
 pub use sole_voter::{LocalReplica, LocalReplicas, StoredCluster};
 pub use start::run;
-pub use survivors::{awaited_survivor, foreign_survivor, local_member_ports, record_expected};
+pub use survivors::requests::{awaited_survivor, foreign_survivor, local_member_ports, record_expected};
 pub use upgrade::formats::Formats;
 pub use upgrade::negotiation::agree_on_formats;
 pub use zone_readers::table::ZoneReaders;

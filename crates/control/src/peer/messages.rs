@@ -10,7 +10,7 @@ use raft::{GroupId, LogId, Member, NodeId, ReplicaId};
 use crate::failover::profile::{Candidacy, Profile};
 use crate::peer::announced::Announced;
 use crate::recovery::state::Recoveries;
-use crate::survivors::Survivor;
+use crate::survivors::state::Survivor;
 use crate::upgrade::formats::NodeFormats;
 pub(crate) use fields::{MARK, Reader, Writer};
 

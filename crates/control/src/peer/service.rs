@@ -17,7 +17,7 @@ use crate::migration::precheck::answer_migration_check;
 use crate::migration::requests::import_keys;
 use crate::migration::scripts::load_scripts;
 use crate::peer::announced;
-use crate::peer::messages::{Answer, Identity, MARK, Request};
+use crate::peer::messages::{Answer, FailedNodes, Identity, MARK, Request};
 use crate::propagation::feed::keep_feed_alive_for_peer;
 use crate::propagation::functions::functions_version;
 use crate::propagation::missed_changes;
@@ -35,7 +35,7 @@ use crate::recovery::requests::answer_recoveries;
 use crate::replicas::health;
 use crate::single_shard::voter_set::chooses_voters;
 use crate::single_shard::{join, second_master};
-use crate::survivors;
+use crate::survivors::requests as survivors;
 use crate::upgrade::negotiation;
 use crate::zone_readers;
 
@@ -229,10 +229,7 @@ impl Peers {
             Some(Request::Join { member }) => self.join(member),
             Some(Request::Change(group, payload)) => self.change(group, payload),
             Some(Request::Leads { group, term, node }) => self.record_leader(group, term, node),
-            Some(Request::Failed(report)) => {
-                self.node.cluster().into_iter().for_each(|cluster| cluster.record_failed(&report));
-                Answer::Accepted(None)
-            }
+            Some(Request::Failed(report)) => self.record_failed(&report),
             Some(Request::Offsets(group)) => self.offsets(group),
             Some(Request::Stopping(node)) => self.record_stopping(node, true),
             Some(Request::Running(node)) => self.record_stopping(node, false),
@@ -267,6 +264,11 @@ impl Peers {
         if let Some(cluster) = self.node.cluster() {
             cluster.announced(topology::ShardId(group.0), term, topology::NodeId(leader.0));
         }
+        Answer::Accepted(None)
+    }
+
+    fn record_failed(&self, report: &FailedNodes) -> Answer {
+        self.node.cluster().into_iter().for_each(|cluster| cluster.record_failed(report));
         Answer::Accepted(None)
     }
 

@@ -26,7 +26,7 @@ use crate::peer::addresses::any_node_at;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask_each;
 use crate::propagation::topology_changes::change_topology;
-use crate::survivors;
+use crate::survivors::requests as survivors;
 
 /// The pause between two checks.
 const POLL_EVERY: Duration = Duration::from_millis(100);

@@ -19,7 +19,7 @@ use super::Reconciler;
 use crate::peer::addresses::{any_node_at, peer};
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask;
-use crate::survivors::Survivor;
+use crate::survivors::state::Survivor;
 
 /// The pause between two checks. A connection opens in less time, so a node is shown as disconnected after two checks
 /// without a connection.

@@ -35,8 +35,9 @@ use crate::quarantine::outdated_sole_voter;
 use crate::single_shard::initial_members::InitialMembers;
 use crate::single_shard::state::StoredGroup;
 use crate::single_shard::{join, second_master, superseded, voter_set};
+use crate::sole_voter;
+use crate::survivors::requests as survivors;
 use crate::upgrade::negotiation;
-use crate::{sole_voter, survivors};
 
 /// The pause between two rounds of requests.
 const ASK_EVERY: Duration = Duration::from_millis(200);

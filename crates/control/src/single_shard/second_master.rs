@@ -24,7 +24,8 @@ use crate::single_shard::join;
 use crate::single_shard::sought::SoughtServer;
 use crate::single_shard::state::PeerAccess;
 use crate::sole_voter;
-use crate::survivors::{Survivor, may_have_remote_peers};
+use crate::survivors::requests::may_have_remote_peers;
+use crate::survivors::state::Survivor;
 
 /// For this long after its bootstrap, a server yields to a replica.
 const NEW_FOR_NS: u64 = 30_000_000_000;

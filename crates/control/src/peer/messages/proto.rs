@@ -10,7 +10,7 @@ use super::{Answer, Request};
 use crate::failover::profile::Candidacy;
 use crate::generated::check_request::Query;
 use crate::generated::{self as proto, Empty, Numbers};
-use crate::survivors::Survivor;
+use crate::survivors::state::Survivor;
 
 const RELEASED: &str = "compat.rs encodes the messages of released versions";
 
