@@ -138,6 +138,32 @@ fn later_members_do_not_join_the_shard_that_initial_members_have_formed_out_of_t
 }
 
 #[test]
+fn servers_that_have_moved_one_by_one_find_each_other_after_a_restart() {
+    let (mut trio, admin) = trio();
+    for at in 0..3 {
+        let (server, port) = (&mut trio.nodes[at], free_port());
+        server.kill();
+        // Only its own entry changes.
+        server.replace_argument(&address(server.port), &address(port));
+        server.port = port;
+        server.restart();
+        admin.await_well();
+        let knows_it = |server: &Server| Admin::of([server]).run("nodes").1.contains(&address(port));
+        wait_for("the new address", || trio.nodes.iter().all(knows_it).then_some(()));
+    }
+    trio.level();
+    trio.nodes.iter_mut().for_each(Server::kill);
+    trio.nodes.iter_mut().for_each(Server::relaunch);
+    admin.await_well();
+    let wiped = trio.others(trio.leader())[0];
+    wipe(&mut trio.nodes[wiped]);
+    // Its list has only former addresses of the others, so their master has to find it.
+    trio.nodes[wiped].restart();
+    admin.await_status(0, "3 of 3 nodes answer");
+    assert_eq!(trio.nodes[wiped].client().run("GET key"), Value::bulk("1"));
+}
+
+#[test]
 fn a_master_starts_after_all_other_initial_members_were_removed() {
     let (mut trio, _) = trio();
     let master = trio.leader();

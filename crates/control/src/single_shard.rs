@@ -9,6 +9,7 @@ pub(crate) mod bootstrap;
 pub(crate) mod conflict;
 pub(crate) mod initial_members;
 pub(crate) mod join;
+mod moved_members;
 pub(crate) mod second_master;
 pub(crate) mod sought;
 pub(crate) mod state;

@@ -1,14 +1,14 @@
 //! The current addresses of the nodes. A node's address comes from one of three sources, which may disagree:
 //!
-//! - The membership of a group has the address that the node had when its replica was added. This address is never
-//!   updated.
+//! - The membership of a group has the address that the node had when its replica was added. In a cluster this address
+//!   is never updated.
 //! - The topology has the address that the node announced last, once a majority of the metadata group has stored it.
 //! - A node that has moved reports its new address directly to the other nodes. This *heard* address applies until the
 //!   topology has a newer one. Without such a report, the other nodes could not reach the moved node, and the moved
 //!   node could not learn who leads the metadata group.
 //!
 //! Outside of a cluster there is no topology. There the address in the membership applies until the node announces
-//! another one.
+//! another one, which the leader then stores there (`single_shard/moved_members.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

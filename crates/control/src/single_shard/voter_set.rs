@@ -19,6 +19,7 @@ use crate::failover::state::HEARD_WITHIN_MS;
 use crate::failover::successor::choose_successor;
 use crate::identity::single_process;
 use crate::not_done::NotDone;
+use crate::single_shard::moved_members;
 use crate::single_shard::state::VoterSet;
 use crate::single_shard::voter_choice::{MemberState, all_voters, voters};
 
@@ -125,9 +126,11 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
                 _ => (),
             }
         }
-        // A single server has no peer address in its group, until it is started with `initial-members`.
-        if leads && is_listed && now.member(local.replica).is_some_and(|known| known.peer_address.is_empty()) {
-            report("adding the address of this server", group.set_member(local)).await;
+        if leads
+            && !now.is_joint()
+            && let Some(moved) = moved_members::find(&node, &now, &local)
+        {
+            report("storing the address of a server", group.set_member(moved)).await;
             continue;
         }
         if !leads || !chooses_voters(&node) {
