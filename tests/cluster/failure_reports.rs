@@ -2,8 +2,10 @@
 
 use rustix::process::Signal;
 
-use crate::harness::nodes::Nodes;
-use crate::harness::wait_for;
+use crate::harness::nodes::{FREE_PORT, Nodes};
+use crate::harness::{Value, wait_for};
+use crate::operations::admin_cli::port_of;
+use crate::operations::metrics::page;
 
 #[test]
 fn who_is_left_without_a_majority_says_so() {
@@ -22,6 +24,21 @@ fn who_is_left_without_a_majority_says_so() {
     assert_eq!((count("online"), count("fail")), (1, 2), "{shards}");
     (1..3).for_each(|at| nodes.list[at].restart());
     nodes.await_whole();
+}
+
+#[test]
+fn a_node_that_refuses_all_commands_is_not_ready() {
+    let http = format!("http-port {FREE_PORT}");
+    let mut nodes = Nodes::launch_with(3, &["cluster-node-timeout 0", "cluster-replication-factor 1", &http]);
+    nodes.form(0);
+    wait_for("three metadata voters", || nodes.votes_in_meta(&[0, 1, 2]).then_some(()));
+    let says =
+        |nodes: &Nodes, text| page(port_of(&nodes.list[0], "http-port"), "/readyz").1.contains(text).then_some(());
+    wait_for("readiness", || says(&nodes, "ok"));
+    nodes.list[2].kill();
+    wait_for("the reason", || says(&nodes, "cluster-require-full-coverage"));
+    assert_eq!(nodes.client(0).run("CONFIG SET cluster-require-full-coverage no"), Value::ok());
+    wait_for("readiness", || says(&nodes, "ok"));
 }
 
 #[test]

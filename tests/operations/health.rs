@@ -1,5 +1,6 @@
 //! `cairn-admin status` says OK only while the copies are equal and readable, and any one node may stop.
 
+mod broken_link;
 mod copies;
 mod files;
 mod one_way_cut;

@@ -41,6 +41,9 @@ pub fn problems(cluster: &Cluster) -> Vec<Problem> {
     found.extend(of_client_settings(cluster));
     found.extend(of_only_sentinel_port(cluster));
     found.extend(of_shared_address(cluster));
+    if found.iter().all(|problem| !problem.is_outage) {
+        found.extend(of_failed_slots(cluster));
+    }
     // A node that is down explains this already. But a new cluster may have its shards' voters before these.
     if found.is_empty() {
         found.extend(of_metadata_voters(cluster));
@@ -182,6 +185,17 @@ fn of_links(cluster: &Cluster, node: &Node) -> Option<Problem> {
             "check the network between their peer ports; its log names a wrong certificate, secret or MTU",
         )
     })
+}
+
+/// A node may refuse commands although every shard has a leader, because it goes by its own view.
+fn of_failed_slots(cluster: &Cluster) -> Option<Problem> {
+    let node = cluster.nodes.iter().find(|node| node.process.iter().any(|process| process.failed_slots > 0))?;
+    let text = format!("{} answers CLUSTERDOWN, because it takes a running master for failed", node.address);
+    Some(outage(
+        "leader",
+        text,
+        "`CLUSTER NODES` there names that master: check the network to its peer port, or fail it over",
+    ))
 }
 
 /// Replicated servers need three voters to outlive one of them.

@@ -67,6 +67,17 @@ fn a_loading_node_is_an_outage_only_if_it_leads() {
 }
 
 #[test]
+fn a_node_that_takes_a_running_master_for_failed_is_an_outage() {
+    let with_failed_slots = |dead| {
+        let mut cluster = cluster(dead);
+        cluster.nodes[2].process = Some(Process { failed_slots: 1, ..Process::default() });
+        problems(&cluster).into_iter().find(|problem| problem.text.starts_with("host:2 answers CLUSTERDOWN"))
+    };
+    assert!(with_failed_slots(0).is_some_and(|problem| problem.is_outage));
+    assert_eq!(with_failed_slots(2), None, "the lost majority explains it");
+}
+
+#[test]
 fn a_single_sentinel_port_is_a_problem() {
     let with_ports = |count: usize| {
         let mut cluster = cluster(0);

@@ -319,6 +319,11 @@ impl Cluster {
         }
     }
 
+    /// The nodes that had no connection to this one at the last two checks.
+    pub fn unlinked_nodes(&self) -> BTreeSet<NodeId> {
+        self.unlinked.lock().clone().unwrap_or_default()
+    }
+
     /// Records whether a node of another cluster serves at the address of this member.
     pub(crate) fn record_displaced(&self, node: NodeId, is_displaced: bool) {
         if self.overlay.lock().displace(node, is_displaced) {

@@ -20,7 +20,7 @@
 //! These modules work for the metadata group:
 //!
 //! - `meta_leader` plans the desired state of the cluster.
-//! - `health` detects failed nodes.
+//! - `health` detects failed nodes, and `indirect_probe` tells them from broken links.
 //! - `location` reports this node's host, and warns if a failure domain has too many voters.
 //!
 //! These modules carry out the requests of operators:
@@ -37,6 +37,7 @@ mod capacity;
 mod groups;
 mod health;
 mod held;
+mod indirect_probe;
 mod leader_transfer;
 mod leadership;
 mod links;
@@ -65,6 +66,7 @@ use raft::{Clock as _, Status};
 use tokio::sync::watch;
 use topology::Change;
 
+pub(crate) use indirect_probe::answer as answer_probe;
 pub(crate) use leader_transfer::answer_transfer;
 pub use leader_transfer::request_leadership;
 pub(crate) use meet::answer as answer_joiner;

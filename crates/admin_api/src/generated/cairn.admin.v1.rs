@@ -150,7 +150,7 @@ pub struct Process {
     /// What only the node itself can see. Each text continues a sentence that begins with the node's address.
     #[prost(message, repeated, tag = "19")]
     pub problems: ::prost::alloc::vec::Vec<Problem>,
-    /// The ids of the nodes that share a shard with this node, and have not answered it for some seconds.
+    /// The ids of the nodes that have not answered this node for some seconds.
     #[prost(string, repeated, tag = "20")]
     pub unreached_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Only between nodes: the directives on which clients depend, and which must therefore be equal on all nodes. The
@@ -169,6 +169,9 @@ pub struct Process {
     /// The number of reads of clients that have found a cold value.
     #[prost(uint64, tag = "25")]
     pub cold_hits: u64,
+    /// How many slots have no master, or a failed one, in this node's view. It answers CLUSTERDOWN for them.
+    #[prost(uint32, tag = "26")]
+    pub failed_slots: u32,
 }
 /// Counts of durations.
 #[derive(serde::Serialize, serde::Deserialize)]

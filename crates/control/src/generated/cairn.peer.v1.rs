@@ -5,7 +5,7 @@
 /// "You" is the receiving node. A group's id has 16 bytes, the most significant first.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Request {
-    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub kind: ::core::option::Option<request::Kind>,
 }
 /// Nested message and enum types in `Request`.
@@ -45,12 +45,15 @@ pub mod request {
         /// Have you waited for seek_member, and got none?
         #[prost(message, tag = "11")]
         MayBootstrap(super::Empty),
+        /// Which of these nodes answer you?
+        #[prost(message, tag = "12")]
+        ProbeNodes(super::NodeIds),
     }
 }
 /// The answer to a Request, unless it is a refusal or a number: those have the encoding of version 0.3.0.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Answer {
-    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub kind: ::core::option::Option<answer::Kind>,
 }
 /// Nested message and enum types in `Answer`.
@@ -82,6 +85,8 @@ pub mod answer {
         ReadPoint(super::ReadPoint),
         #[prost(message, tag = "11")]
         ReadableShards(super::ReadableShards),
+        #[prost(message, tag = "12")]
+        ReachedNodes(super::NodeIds),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -90,6 +95,11 @@ pub struct Empty {}
 pub struct Numbers {
     #[prost(fixed64, repeated, tag = "1")]
     pub all: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeIds {
+    #[prost(bytes = "vec", repeated, tag = "1")]
+    pub all: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SecondMasterRequest {

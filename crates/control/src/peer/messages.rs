@@ -144,6 +144,8 @@ pub(crate) enum Request {
     SeekMember(Survivor),
     /// Have you waited for [`Self::SeekMember`], and got none? Nodes up to version 0.3.0 refuse the request.
     MayBootstrap,
+    /// Which of these nodes answer you? Nodes up to version 0.3.0 refuse the request.
+    ProbeNodes(Vec<NodeId>),
 }
 
 /// The nodes that have failed, according to the leader of the metadata group. All other nodes count as alive.
@@ -196,6 +198,8 @@ pub(crate) enum Answer {
     ReadableShards { zone: String, groups: Vec<GroupId> },
     /// For [`Request::ReadPoint`].
     ReadPoint(shard::ReadPoint),
+    /// For [`Request::ProbeNodes`].
+    ReachedNodes(Vec<NodeId>),
     /// For [`Request::Profile`].
     Profile(Profile),
     /// For [`Request::Admin`].

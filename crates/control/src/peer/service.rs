@@ -30,7 +30,7 @@ use crate::proxy_only::answer;
 use crate::proxy_only::answer::oldest_users_version;
 use crate::pubsub::broadcast;
 use crate::quarantine::{decision, outdated_sole_voter, witness};
-use crate::reconciler;
+use crate::reconciler::{self, answer_probe};
 use crate::recovery::requests::answer_recoveries;
 use crate::replicas::health;
 use crate::single_shard::voter_set::chooses_voters;
@@ -129,6 +129,7 @@ impl PeerService for Peers {
                     Work::Boxed(Box::pin(read_point(Arc::clone(&self.node), group, replica, advances_clock)))
                 }
                 Some(Request::ReadableShards) => Work::Boxed(zone_readers::poll::answer(Arc::clone(&self.node))),
+                Some(Request::ProbeNodes(ids)) => Work::Boxed(Box::pin(answer_probe(Arc::clone(&self.node), ids))),
                 Some(Request::Store { group, index }) => Work::Store(Arc::clone(&self.node), group, index),
                 Some(Request::ReplicaLog { group, replica }) => {
                     Work::ReplicaLog(Arc::clone(&self.node), group, replica)
@@ -240,6 +241,7 @@ impl Peers {
                 Request::ReadIndex(_)
                 | Request::ReadPoint { .. }
                 | Request::ReadableShards
+                | Request::ProbeNodes(_)
                 | Request::Store { .. }
                 | Request::ReplicaLog { .. }
                 | Request::Truncated { .. }

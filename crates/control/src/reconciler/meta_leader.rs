@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::Clock;
+use raft::{Clock, Group};
 use topology::{Change, ReplicaId, Topology, generation_of, next_steps, plan};
 
 use super::capacity::Capacity;
 use super::health::Health;
+use super::indirect_probe::{self, Relayed};
 use super::members::{CallerAction, change_members};
 use super::{CheckSchedule, Reconciler, location, report_changes};
 use crate::cluster::Meta;
@@ -34,9 +35,18 @@ pub(super) async fn broadcast_commits(meta: Arc<Meta>) {
 /// On the leader of the metadata group: reconciles the group's members with the topology, and plans the desired state
 /// of the cluster. Ends when the replica stops.
 pub(super) async fn reconcile_meta(reconciler: Reconciler, meta: Arc<Meta>) {
-    let Some(group) = meta.group().cloned() else { return };
+    let Some(group) = meta.group() else { return };
+    let relayed = Relayed::default();
+    tokio::select! {
+        biased;
+        () = reconcile(&reconciler, &meta, group, &relayed) => (),
+        () = indirect_probe::watch(&reconciler, &meta, group, &relayed) => (),
+    }
+}
+
+async fn reconcile(reconciler: &Reconciler, meta: &Meta, group: &Group, relayed: &Relayed) {
     let node = &reconciler.node;
-    let mut checks = CheckSchedule::new(&reconciler, group.status());
+    let mut checks = CheckSchedule::new(reconciler, group.status());
     let (mut shape, mut began_ns) = (0, node.clock.monotonic_ns());
     let (mut health, mut risks) = (Health::default(), Vec::new());
     let mut capacity = Capacity::default();
@@ -51,19 +61,19 @@ pub(super) async fn reconcile_meta(reconciler: Reconciler, meta: Arc<Meta>) {
         if topology.shape_version() != shape {
             (shape, began_ns) = (topology.shape_version(), now_ns);
         }
-        renew_endpoint(&reconciler, &topology).await;
-        location::report_host(&reconciler, &meta, &topology).await;
-        maybe_forget_slots(&reconciler, &meta, &topology);
+        renew_endpoint(reconciler, &topology).await;
+        location::report_host(reconciler, meta, &topology).await;
+        maybe_forget_slots(reconciler, meta, &topology);
         if !meta.leads() {
             health = Health::default();
             continue;
         }
-        if maybe_record_recovery(&reconciler, &meta, &topology).await {
+        if maybe_record_recovery(reconciler, meta, &topology).await {
             continue;
         }
-        users::maybe_share(node, &meta, &topology).await;
+        users::maybe_share(node, meta, &topology).await;
         health.know(&topology, now_ns);
-        match change_members(&group, topology::Group::Meta, &topology, &reconciler.stopping_nodes(), false).await {
+        match change_members(group, topology::Group::Meta, &topology, &reconciler.stopping_nodes(), false).await {
             Some(CallerAction::Report(change)) => report_changes(node, vec![change]).await,
             // If this fails, the next check tries again.
             Some(CallerAction::TransferLeader { to, .. }) => drop(group.transfer_leader(to).await),
@@ -78,7 +88,9 @@ pub(super) async fn reconcile_meta(reconciler: Reconciler, meta: Arc<Meta>) {
         let mut liveness = health.liveness(&topology, &group.heard_ms_ago(), reconciler.cluster().me(), now_ns);
         liveness.too_small.extend(capacity.too_small(&topology, now_ns));
         let after_ms = node.config.current().node_timeout_ms();
-        if let Some(failed) = health.due_report(&liveness, after_ms, now_ns) {
+        let mut by_any_node = liveness.clone();
+        by_any_node.silent_ms.retain(|id, _| !relayed.lock().contains(&raft::NodeId(id.0)));
+        if let Some(failed) = health.due_report(&by_any_node, after_ms, now_ns) {
             let report = FailedNodes { cluster: meta.identity.group, term: meta.status().term, failed };
             reconciler.cluster().record_failed(&report);
             reconciler.cluster().notify_others(&topology, &reconciler.transport, &Request::Failed(report));
@@ -89,7 +101,7 @@ pub(super) async fn reconcile_meta(reconciler: Reconciler, meta: Arc<Meta>) {
             location::warn(&topology, &mut risks);
         }
         for changes in planned {
-            if capacity.admits(&reconciler, &topology, &changes).await {
+            if capacity.admits(reconciler, &topology, &changes).await {
                 // The topology refuses the plan if something has changed meanwhile. The next check then plans again.
                 let _ = change_topology(node, changes).await;
             }

@@ -22,6 +22,17 @@ pub(crate) fn assigned_and_unavailable_slots(node: &Service) -> Option<(usize, u
     }
 }
 
+/// How many slots have no master that this node would send clients to, because it knows none or takes it for failed.
+pub(super) fn failed_slots(node: &Service) -> usize {
+    node.routing_table.routing_snapshot().adapter.as_ref().map_or(0, |adapter| adapter.view().coverage().failed)
+}
+
+/// Whether failed slots make this node refuse all commands on data.
+fn is_cluster_down(node: &Service) -> bool {
+    let settings = node.config.current();
+    settings.cluster_require_full_coverage && !settings.cluster_allow_reads_when_down && failed_slots(node) > 0
+}
+
 /// How many slots have a leader and a majority, but a replica on this node that makes no progress.
 fn stalled_slots(node: &Service) -> usize {
     let now_ns = node.clock.monotonic_ns();
@@ -106,6 +117,7 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
         Some((assigned, unavailable)) if assigned > 0 && unavailable + stalled_slots(node) >= assigned => {
             "no shard makes progress: `cairn-admin status` names the slow command"
         }
+        _ if is_cluster_down(node) => "a master has failed, so cluster-require-full-coverage stops all commands",
         _ => return Ok(()),
     };
     Err(ErrorLine::err(why))

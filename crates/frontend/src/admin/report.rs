@@ -9,6 +9,7 @@ use control::LocalCopy;
 use raft::Clock;
 use shard::ReplicaHost as _;
 
+use super::readiness::failed_slots;
 use super::{health, shown};
 use crate::replication::good_replicas::GoodReplicas;
 use crate::service::Service;
@@ -65,6 +66,7 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
             .collect(),
         problems: health::problems(node).into_iter().chain(next_start.problem).collect(),
         unreached_nodes: unreached_nodes(node),
+        failed_slots: u32::try_from(failed_slots(node)).expect("slots are few"),
         client_settings: client_settings(node),
         topology_format: node.control.formats().topology.into(),
     };
@@ -96,8 +98,12 @@ fn client_settings(node: &Service) -> Vec<Setting> {
 
 /// The nodes that do not answer this one, or to which it could not connect again.
 fn unreached_nodes(node: &Service) -> Vec<String> {
-    let irreplaceable = node.control.links().into_iter().filter(|link| link.is_irreplaceable).map(|link| link.node);
-    node.control.unreached_nodes().into_iter().chain(irreplaceable).map(|id| id.to_string()).collect()
+    let links = node.control.links();
+    let irreplaceable = links.iter().filter(|link| link.is_irreplaceable).map(|link| link.node);
+    let unlinked = node.control.cluster().map(control::Cluster::unlinked_nodes).unwrap_or_default();
+    let unlinked =
+        unlinked.into_iter().map(|id| raft::NodeId(id.0)).filter(|id| links.iter().all(|link| link.node != *id));
+    node.control.unreached_nodes().into_iter().chain(irreplaceable).chain(unlinked).map(|id| id.to_string()).collect()
 }
 
 fn latency(node: &Service) -> Histogram {

@@ -79,6 +79,7 @@ impl Request {
             | Self::Membership { .. }
             | Self::SeekMember(_)
             | Self::MayBootstrap
+            | Self::ProbeNodes(_)
             | Self::MissedChanges { .. }
             | Self::Check { .. } => out.with_bytes(PROTO, &self.to_proto()),
             Self::Promote(group) => out.about(72, *group),
@@ -177,6 +178,7 @@ impl Answer {
             | Self::ReadPoint(_)
             | Self::ReadableShards { .. }
             | Self::Check(_)
+            | Self::ReachedNodes(_)
             | Self::SecondMaster { .. }
             | Self::MissedChanges { .. } => out.with_bytes(PROTO, &self.to_proto()),
             Self::NotNow => out.with_text(2, ""),

@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use config::SharedValue;
 use prost::Message as _;
-use raft::GroupId;
+use raft::{GroupId, NodeId};
 use shard::{CheckProgress, CheckQuery, CheckReply, KeyDigest, ReadPoint, VoterReport, WriteQuota};
 
 use super::{Answer, Request};
 use crate::failover::profile::Candidacy;
 use crate::generated::check_request::Query;
-use crate::generated::{self as proto, Empty, Numbers};
+use crate::generated::{self as proto, Empty, NodeIds, Numbers};
 use crate::survivors::state::Survivor;
 
 const RELEASED: &str = "compat.rs encodes the messages of released versions";
@@ -24,6 +24,14 @@ fn ids_of(groups: Vec<Vec<u8>>) -> Option<Vec<GroupId>> {
 
 fn id_of(group: Vec<u8>) -> Option<GroupId> {
     Some(GroupId(u128::from_be_bytes(group.try_into().ok()?)))
+}
+
+fn ids_of_nodes(nodes: Vec<NodeId>) -> NodeIds {
+    NodeIds { all: nodes.into_iter().map(|node| node.0.to_vec()).collect() }
+}
+
+fn nodes_of(ids: NodeIds) -> Option<Vec<NodeId>> {
+    ids.all.into_iter().map(|id| id.try_into().ok().map(NodeId)).collect()
 }
 
 impl Request {
@@ -48,6 +56,7 @@ impl Request {
                 member_hostname: survivor.member_hostname,
             }),
             Self::MayBootstrap => Kind::MayBootstrap(Empty {}),
+            Self::ProbeNodes(nodes) => Kind::ProbeNodes(ids_of_nodes(nodes)),
             Self::Membership { group, index } => {
                 Kind::Membership(proto::MembershipRequest { group: bytes_of(group), index })
             }
@@ -93,6 +102,7 @@ impl Request {
                 member_hostname: request.member_hostname,
             }),
             Kind::MayBootstrap(_) => Self::MayBootstrap,
+            Kind::ProbeNodes(ids) => Self::ProbeNodes(nodes_of(ids)?),
             Kind::Membership(proto::MembershipRequest { group, index }) => {
                 Self::Membership { group: id_of(group)?, index }
             }
@@ -151,6 +161,7 @@ impl Answer {
             Self::ReadPoint(ReadPoint { index, term, time_ms }) => {
                 Kind::ReadPoint(proto::ReadPoint { index, term, time_ms })
             }
+            Self::ReachedNodes(nodes) => Kind::ReachedNodes(ids_of_nodes(nodes)),
             Self::SecondMaster { address, serves } => Kind::SecondMaster(proto::SecondMaster { address, serves }),
             Self::Check(CheckReply::Running(CheckProgress { done_keys, total_keys, steps })) => {
                 Kind::CheckRunning(proto::CheckProgress { done_keys, total_keys, steps })
@@ -198,6 +209,7 @@ impl Answer {
             Kind::ReadPoint(proto::ReadPoint { index, term, time_ms }) => {
                 Self::ReadPoint(ReadPoint { index, term, time_ms })
             }
+            Kind::ReachedNodes(ids) => Self::ReachedNodes(nodes_of(ids)?),
             Kind::SecondMaster(proto::SecondMaster { address, serves }) => Self::SecondMaster { address, serves },
             Kind::MissedChanges(proto::MissedChanges { users, settings }) => {
                 let setting = |proto::SharedValue { name, value, version }| SharedValue { name, value, version };

@@ -70,6 +70,7 @@ fn requests_come_back_as_they_were_and_cuts_are_noticed() {
             member_hostname: "two.example".to_owned(),
         }),
         Request::MayBootstrap,
+        Request::ProbeNodes(vec![NodeId([1; 20]), NodeId([2; 20])]),
         Request::Check { group: GroupId(4), id: 5, version: 1, query: shard::CheckQuery::Keys(vec![6, 7]) },
         Request::Membership { group: GroupId(4), index: 9 },
         Request::Profile,
@@ -116,6 +117,7 @@ fn answers_come_back_as_they_were_and_cuts_are_noticed() {
             settings: vec![config::SharedValue { name: "timeout".into(), value: "5".into(), version: 6 }],
         },
         Answer::SecondMaster { address: "10.0.0.1:6379".to_owned(), serves: true },
+        Answer::ReachedNodes(vec![NodeId([2; 20])]),
         Answer::Health {
             capacity_bytes: 7,
             data_bytes: 8,
