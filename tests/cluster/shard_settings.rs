@@ -98,6 +98,27 @@ fn a_new_master_keeps_the_settings_of_a_shard_without_keys() {
 }
 
 #[test]
+fn a_shard_with_default_settings_does_not_take_those_of_its_next_master() {
+    let mut nodes = Nodes::create(3, 0);
+    let master = nodes.master_of(0, "a");
+    assert_eq!(nodes.client(master).run("SET a 1"), Value::ok());
+    let others = [(master + 1) % 3, (master + 2) % 3];
+    for at in others {
+        let file = nodes.list[at].directory().join(FILE);
+        let text = std::fs::read_to_string(&file).expect("it is the test's");
+        std::fs::write(&file, format!("{text}\nmaxmemory 1\n")).expect("it is the test's");
+        nodes.list[at].kill();
+        nodes.list[at].restart();
+        nodes.await_whole();
+    }
+    nodes.list[master].kill();
+    // A new master proposes settings before its first write.
+    let deletes = |at: &usize| nodes.ask(*at, "DEL {a}none") == Some(Value::Integer(0));
+    let next = wait_for("a new master", || others.into_iter().find(deletes));
+    assert_eq!(nodes.client(next).run("SET {a}b 1"), Value::ok());
+}
+
+#[test]
 fn a_file_that_is_rolled_back_after_a_rewrite_applies_again() {
     let mut nodes = Nodes::create_with(3, 0, &["maxmemory 1000000", "timeout 100", &format!("proxy-port {FREE_PORT}")]);
     let files: Vec<_> = nodes.list.iter().map(|node| node.directory().join(FILE)).collect();

@@ -33,8 +33,7 @@ fn propose_configured_settings(node: &ControlPlane, replica: &Replica) {
     let is_empty = replica.shard.applied.revision() == 0;
     let stored = node.propagation.applied_settings.stored(replica);
     let defaults = ShardSettings::default().to_pairs();
-    let is_new = is_empty && !node.propagation.applied_settings.was_configured(replica)
-        || stored.is_none() && node.cluster().is_some();
+    let is_new = is_empty && !node.propagation.applied_settings.was_configured(replica);
     if !is_single && !is_new {
         return;
     }
@@ -68,7 +67,7 @@ pub(crate) fn observe_status(node: &ControlPlane, replica: &Replica, status: &St
         propose_configured_settings(node, replica);
     }
     // Nobody proposes this node's configuration to a replicated shard that has data, so stop showing it.
-    if node.cluster().is_none() && replica.shard.applied.revision() > 0 && !is_single_server(node) {
+    if replica.shard.applied.revision() > 0 && !is_single_server(node) {
         node.propagation.applied_settings.confirm_defaults(replica, &node.config);
     }
     // Outside of a cluster, start to serve clients once a leader is known. A cluster node starts earlier, as soon
