@@ -56,6 +56,30 @@ fn the_status_of_both_masters_has_what_the_sentinels_know() {
 }
 
 #[test]
+fn an_empty_replica_does_not_join_a_master_that_has_just_returned_empty() {
+    let _room = Room::take(3);
+    let mut first = start(USERS, &[]);
+    let follows = format!("{USERS}replicaof 127.0.0.1 {}\n", first.port);
+    let [mut second, mut third] = [(); 2].map(|()| start(&follows, &[]));
+    await_reply(third.port, "INFO raft", "raft_voters:3");
+    assert_eq!(await_increment(first.port), 1);
+    await_value(third.port, "1");
+
+    // The survivor comes later than the empty replica, but while the empty master still holds its commands.
+    third.process().stop();
+    wipe(&mut first);
+    wipe(&mut second);
+    first.relaunch();
+    await_reply(first.port, "PING", "PONG");
+    second.relaunch();
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    third.process().signal(rustix::process::Signal::CONT);
+    await_reply(first.port, "GET key", "MASTERDOWN");
+    await_reply(second.port, "GET key", "LOADING");
+    assert_eq!(first.info("raft_voters"), "1");
+}
+
+#[test]
 fn a_replica_with_an_outdated_masterauth_stops_the_empty_master_with_its_own_password() {
     let _room = Room::take(2);
     let launch = |further: &str| with_password(&format!("--cluster-secret shared --masterauth secret {further}"));

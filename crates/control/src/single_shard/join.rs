@@ -202,6 +202,9 @@ pub(crate) fn admit(node: &ControlPlane, member: Member) -> Answer {
     let (Some(group), Some(identity), true) = (home.group(), node.local.identity(), has_peers) else {
         return Answer::Refused("this server has no peers, or is not ready yet".to_owned());
     };
+    if let Some(rival) = node.superseded_by() {
+        return Answer::Refused(format!("this server serves no data, because {rival}"));
+    }
     let status = home.status();
     if !status.leads() {
         let leader = status.leader.filter(|leader| leader.node != node.id());

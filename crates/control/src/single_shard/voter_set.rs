@@ -133,7 +133,8 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
             report("storing the address of a server", group.set_member(moved)).await;
             continue;
         }
-        if !leads || !chooses_voters(&node) {
+        // A superseded server adds no applicant, which would serve its data.
+        if !leads || !chooses_voters(&node) || node.superseded_by().is_some() {
             continue;
         }
         if local.is_vote_only {

@@ -36,7 +36,9 @@ pub(crate) fn waits_for_start(
     arguments: Arguments<'_>,
 ) -> bool {
     let control = &node.control;
-    if is_on_data(spec) && control::may_have_lost_directory(control) {
+    // A replica that joined now would follow this server even after it is superseded.
+    let adds_replica = matches!(spec.handler, Handler::Node(NodeCommand::ShardJoin)) && arguments.len() == 1;
+    if (is_on_data(spec) || adds_replica) && control::may_have_lost_directory(control) {
         return true;
     }
     if proxy.is_proxy_client() {
