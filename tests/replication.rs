@@ -6,6 +6,7 @@ mod hash_field_ttls;
 mod leader_zone;
 mod linearizable_reads;
 mod members;
+mod moved_pair;
 pub(crate) mod replica_reads;
 pub(crate) mod replicaof;
 mod replicaof_errors;

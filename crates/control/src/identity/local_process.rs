@@ -19,7 +19,7 @@ pub(crate) struct LocalProcess {
     /// The index of this node in `initial-members`; `None` without that directive.
     pub(crate) member_index: Option<usize>,
     /// The IP address at which other nodes reach this machine. It is used if `bind` names no specific address.
-    ip: Option<String>,
+    pub(crate) ip: Option<String>,
 }
 
 impl LocalProcess {

@@ -34,7 +34,7 @@ use crate::quarantine::decision::{self, QuarantineDecision};
 use crate::quarantine::outdated_sole_voter;
 use crate::single_shard::initial_members::InitialMembers;
 use crate::single_shard::state::StoredGroup;
-use crate::single_shard::{join, second_master, superseded, voter_set};
+use crate::single_shard::{join, own_host, second_master, superseded, voter_set};
 use crate::sole_voter;
 use crate::survivors::requests as survivors;
 use crate::upgrade::negotiation;
@@ -166,6 +166,7 @@ fn spawn_tasks(
 ) {
     tasks::spawn(superseded::watch(Arc::clone(node), group.clone(), transport.clone(), end_ms));
     tasks::spawn(join::watch_admission(Arc::clone(node), group.clone(), transport.clone()));
+    tasks::spawn(own_host::renew(Arc::clone(node), group.id(), transport.clone()));
     if let Some(listed) = listed {
         tasks::spawn(ask_to_become_voter(Arc::clone(node), group.clone(), listed, transport));
     }

@@ -128,7 +128,7 @@ pub async fn leave_and_join(node: &ControlPlane, peer: String, host: String) -> 
     Ok(())
 }
 
-fn is_loopback(host: &str) -> bool {
+pub(super) fn is_loopback(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 

@@ -1,0 +1,40 @@
+//! A master and its replica, which have no `initial-members`, start at other IP addresses.
+
+use std::net::SocketAddr;
+
+use crate::harness::room::Room;
+use crate::harness::server::{CAIRN, Process, command, free_port};
+use crate::harness::{Client, Directory, TIMEOUT, Value, wait_for};
+
+/// A server at this address of the loopback network.
+fn start(at: SocketAddr, directory: &Directory, master: Option<SocketAddr>) -> Process {
+    let source = master.map(|master| format!("--replicaof {} {}", master.ip(), master.port())).unwrap_or_default();
+    let flags = format!("--bind {0} --bind-source-addr {0} {source}", at.ip());
+    let arguments: Vec<String> = flags.split_whitespace().map(str::to_owned).collect();
+    Process::start(command(CAIRN, at.port(), directory, &arguments), &directory.join("log"))
+}
+
+fn call(at: SocketAddr, words: &[&[u8]]) -> Option<Value> {
+    Client::try_connect(at, TIMEOUT).and_then(|mut client| client.try_call(words)).ok()
+}
+
+/// Waits until the replica gets a write, and names this master.
+fn await_replication(master: SocketAddr, replica: SocketAddr) {
+    let value = format!("{master} {replica}");
+    wait_for("a write", || call(master, &[b"SET", b"key", value.as_bytes()]).filter(|reply| *reply == Value::ok()));
+    wait_for("its copy", || call(replica, &[b"GET", b"key"]).filter(|reply| *reply == Value::bulk(&value)));
+    let names_master = |role: &Value| role.elements().get(1).is_some_and(|host| host.text() == master.ip().to_string());
+    wait_for("the master's address", || call(replica, &[b"ROLE"]).filter(names_master));
+}
+
+#[test]
+fn a_pair_finds_together_after_one_or_both_have_moved() {
+    let _room = Room::take(2);
+    let (ports, directories) = ([free_port(), free_port()], [Directory::new(), Directory::new()]);
+    // The replica moves, then the master, and then both.
+    for hosts in [[1, 2], [1, 3], [4, 3], [5, 6]] {
+        let [master, replica] = [0, 1].map(|at| SocketAddr::from(([127, 0, 2, hosts[at]], ports[at])));
+        let _running = [start(master, &directories[0], None), start(replica, &directories[1], Some(master))];
+        await_replication(master, replica);
+    }
+}
