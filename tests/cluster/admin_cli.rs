@@ -64,6 +64,7 @@ fn a_cluster_grows_and_shrinks_without_a_failed_request() {
     admin.await_status(0, "6 of 6 nodes answer; shards: 3");
     let (status, why) = page(port_of(&nodes.list[6], "http-port"), "/readyz");
     assert!(status.contains("503"), "a removed node must get no clients: {why}");
+    Admin::of([&nodes.list[6], &nodes.list[0]]).await_status(0, "6 of 6 nodes answer");
     let said = load.finish();
     assert!(said.contains(" failed 0 ") && said.contains(" twice 0 "), "{said}");
 }

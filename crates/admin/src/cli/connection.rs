@@ -75,7 +75,8 @@ impl Interceptor for Login {
     }
 }
 
-/// Sends each call to a node that has room for another client. The status also skips a node that is loading.
+/// Sends each call to a node that has room for another client. The status also skips a node that is loading, or
+/// was removed.
 #[derive(Clone)]
 pub(super) struct Nodes {
     /// For each host: a channel that tries this host first. There is at least one.
@@ -111,8 +112,8 @@ impl Service<http::Request<Body>> for Nodes {
                     let response = response?;
                     // A node reports exhaustion only before it runs the call, so a change is safe to repeat.
                     let code = Status::from_header_map(response.headers()).map(|status| status.code());
-                    let is_loading = is_status && code == Some(Code::Unavailable);
-                    if !(code == Some(Code::ResourceExhausted) || is_loading) || untried_count == 0 {
+                    let lacks_status = is_status && matches!(code, Some(Code::Unavailable | Code::FailedPrecondition));
+                    if !(code == Some(Code::ResourceExhausted) || lacks_status) || untried_count == 0 {
                         return Ok(response);
                     }
                 }
