@@ -164,6 +164,28 @@ fn servers_that_have_moved_one_by_one_find_each_other_after_a_restart() {
 }
 
 #[test]
+fn a_server_that_was_down_learns_where_the_others_have_moved() {
+    let (mut trio, admin) = trio();
+    trio.level();
+    trio.nodes[0].kill();
+    for at in 1..3 {
+        let (server, port) = (&mut trio.nodes[at], free_port());
+        server.kill();
+        server.replace_argument(&address(server.port), &address(port));
+        server.port = port;
+        server.relaunch();
+        let stored = format!("storing the new address of a server member=\"{}\"", address(port));
+        wait_for("the new address", || {
+            trio.nodes.iter_mut().any(|node| node.process().output().contains(&stored)).then_some(())
+        });
+        admin.await_status(5, "2 of 3 nodes answer");
+        trio.write_somewhere(&[1, 2], &[b"SET", b"key", b"2"]);
+    }
+    trio.nodes[0].relaunch();
+    admin.await_well();
+}
+
+#[test]
 fn a_master_starts_after_all_other_initial_members_were_removed() {
     let (mut trio, _) = trio();
     let master = trio.leader();

@@ -31,10 +31,18 @@ fn await_replication(master: SocketAddr, replica: SocketAddr) {
 fn a_pair_finds_together_after_one_or_both_have_moved() {
     let _room = Room::take(2);
     let (ports, directories) = ([free_port(), free_port()], [Directory::new(), Directory::new()]);
+    let addresses = |hosts: [u8; 2]| [0, 1].map(|at| SocketAddr::from(([127, 0, 2, hosts[at]], ports[at])));
+    let mut former = addresses([1, 2]);
     // The replica moves, then the master, and then both.
     for hosts in [[1, 2], [1, 3], [4, 3], [5, 6]] {
-        let [master, replica] = [0, 1].map(|at| SocketAddr::from(([127, 0, 2, hosts[at]], ports[at])));
-        let _running = [start(master, &directories[0], None), start(replica, &directories[1], Some(master))];
+        let [master, replica] = addresses(hosts);
+        let running = [start(master, &directories[0], None), start(replica, &directories[1], Some(master))];
+        for (process, at) in running.iter().zip([master, replica]).filter(|(_, at)| !former.contains(at)) {
+            wait_for("the move", || process.output().contains(&format!(" to {}", at.ip())).then_some(()));
+            let stored = format!("storing the new address of a server member=\"{at}\"");
+            wait_for("the new membership", || running[0].output().contains(&stored).then_some(()));
+        }
         await_replication(master, replica);
+        former = [master, replica];
     }
 }

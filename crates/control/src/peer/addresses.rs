@@ -48,13 +48,15 @@ impl Addresses {
         self.replace(topology.nodes().iter().map(|(node, info)| (NodeId(node.0), at(&info.endpoint))));
     }
 
-    /// Outside of a cluster: adopts the addresses in the membership of the only group.
+    /// Outside of a cluster: adopts the addresses in the membership of the only group, once it has read them.
     pub(crate) fn follow_members(&self, status: &Status) {
         let members = status.voters.values().chain(status.learners.values());
-        self.replace(members.map(|member| (member.node, member.peer_address.clone())));
+        if !status.voters.is_empty() {
+            self.replace(members.map(|member| (member.node, member.peer_address.clone())));
+        }
     }
 
-    /// On a proxy-only node: adopts the addresses that the members have reported.
+    /// Adopts the addresses that members have reported to a proxy-only node, or those in a log that is not open yet.
     pub(crate) fn follow_list(&self, members: &[PeerAddress]) {
         self.replace(members.iter().map(|member| (member.node, member.address.clone())));
     }
@@ -105,6 +107,18 @@ impl Addresses {
     pub(crate) fn all(&self) -> Vec<PeerAddress> {
         let known = self.known.read();
         known.iter().map(|(node, known)| PeerAddress { node: *node, address: known.newest().to_owned() }).collect()
+    }
+
+    /// Narrows [`any_node_at`] a member's stored address to that member, if it has moved away or another has moved there.
+    pub(crate) fn after_moves(&self, to: &PeerAddress) -> PeerAddress {
+        let known = self.known.read();
+        let is_taken = known.values().any(|other| other.heard.as_ref() == Some(&to.address));
+        let is_meant =
+            |member: &NodeAddress| member.topology_address == to.address && (member.heard.is_some() || is_taken);
+        match known.iter().find(|(_, member)| is_meant(member)) {
+            Some((node, _)) if *to == any_node_at(&to.address) => PeerAddress { node: *node, ..to.clone() },
+            _ => to.clone(),
+        }
     }
 
     /// The newest known address of the node `to.node`, if it differs from `to.address`.

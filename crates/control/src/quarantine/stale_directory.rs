@@ -223,6 +223,7 @@ async fn ask_voter(
     let last_acknowledged = Request::LastAcknowledged { group: identity.group, replica: identity.replica };
     let is_member = Request::IsMember(identity.group, identity.replica);
     loop {
+        let address = &transport.addresses().after_moves(address);
         if let Some(answer) = ask(transport, address, &last_acknowledged).await {
             let acknowledged = if let Answer::Acknowledged(upto) = answer { upto } else { None };
             let place = if asks_membership { ask(transport, address, &is_member).await } else { None };

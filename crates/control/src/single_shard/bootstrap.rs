@@ -66,7 +66,7 @@ pub(crate) async fn open_group(
     let is_held = known.is_some();
     let mut others = Vec::new();
     if let Some(identity) = known.as_ref().filter(|_| listed.is_some() || node.is_peered()) {
-        others = read_other_members(node, &log_store, identity.group).await;
+        others = find_other_members(node, &log_store, &transport, identity.group).await;
         missed_changes::fetch(node, identity.group, &possible_addresses(&others, listed.as_ref())).await;
     }
     node.process.lifecycle.set_fetched_changes();
@@ -127,14 +127,22 @@ pub(crate) async fn open_group(
     Ok(group)
 }
 
-/// Reads the other members from the log, and keeps them for the search for a second master.
-async fn read_other_members(node: &ControlPlane, log_store: &DynLogStore, id: GroupId) -> Vec<Member> {
+/// Reads the other members from the log, and keeps them for the search for a second master. From now on the server
+/// follows their moves and its own, because its start may have to wait for them.
+async fn find_other_members(
+    node: &Arc<ControlPlane>,
+    log_store: &DynLogStore,
+    transport: &PeerTransport,
+    id: GroupId,
+) -> Vec<Member> {
     // Opening the group reports a log that cannot be read.
     let members = StoredMembers::read(log_store, id).await.unwrap_or_default();
     let (mut own, others): (Vec<_>, Vec<_>) = members.members().cloned().partition(|member| member.node == node.id());
     if let Some(me) = own.pop() {
         node.expect_single_shard().stored_group.get_or_init(|| StoredGroup { id, me, others: others.clone() });
     }
+    transport.addresses().follow_list(&Vec::from_iter(others.iter().map(Member::address)));
+    tasks::spawn(own_host::renew(Arc::clone(node), id, transport.clone()));
     others
 }
 
@@ -166,7 +174,6 @@ fn spawn_tasks(
 ) {
     tasks::spawn(superseded::watch(Arc::clone(node), group.clone(), transport.clone(), end_ms));
     tasks::spawn(join::watch_admission(Arc::clone(node), group.clone(), transport.clone()));
-    tasks::spawn(own_host::renew(Arc::clone(node), group.id(), transport.clone()));
     if let Some(listed) = listed {
         tasks::spawn(ask_to_become_voter(Arc::clone(node), group.clone(), listed, transport));
     }

@@ -73,7 +73,7 @@ fn stored_address_and_other_host(node: &ControlPlane) -> Option<(String, String)
     if is_own || !settings.cluster_announce_ip.is_empty() {
         return None;
     }
-    let host = hosts.iter().find(|host| is_loopback(host) == is_loopback(&peering.host)).or(hosts.first())?;
+    let host = hosts.iter().find(|host| is_loopback(host) == is_loopback(&peering.host)).or_else(|| hosts.first())?;
     Some((hostport::join(&peering.host, settings.on_demand_peer_port()?), (*host).to_owned()))
 }
 

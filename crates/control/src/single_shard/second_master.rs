@@ -13,12 +13,12 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use raft::{Class, Clock as _, Group, GroupId, Member};
+use raft::{Class, Clock as _, Group, GroupId, Member, PeerAddress};
 
 use crate::control_plane::ControlPlane;
 use crate::peer::addresses::any_node_at;
 use crate::peer::messages::{Answer, Request};
-use crate::peer::request::ask;
+use crate::peer::request::{ANSWER_WITHIN, ask, ask_all};
 use crate::single_shard::conflict::{Rival, RivalRole};
 use crate::single_shard::join;
 use crate::single_shard::sought::SoughtServer;
@@ -120,6 +120,11 @@ pub async fn notify_second_master(node: &ControlPlane, server: &SoughtServer) ->
             member_hostname: String::new(),
         };
         ask(transport, peer, &Request::SeekMember(survivor)).await;
+        // Or it is starting, and waits for members that have moved while it was down.
+        for PeerAddress { node, address } in transport.addresses().all() {
+            let moved = Request::NodeAddress(group, node, address);
+            drop(ask_all(transport, std::slice::from_ref(peer), &moved, ANSWER_WITHIN));
+        }
     }
     let found = match answer {
         Some(Answer::SecondMaster { address, serves: true }) => Some((address, RivalRole::Master)),

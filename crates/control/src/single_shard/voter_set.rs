@@ -130,6 +130,7 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
             && !now.is_joint()
             && let Some(moved) = moved_members::find(&node, &now, &local)
         {
+            tracing::info!(member = moved.client_address, "storing the new address of a server");
             report("storing the address of a server", group.set_member(moved)).await;
             continue;
         }
