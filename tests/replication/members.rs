@@ -2,7 +2,7 @@
 
 use crate::harness::nodes::{FREE_PORT, address};
 use crate::harness::room::Room;
-use crate::harness::server::{CAIRN, FILE, free_port};
+use crate::harness::server::{CAIRN, FILE, answers, free_port};
 use crate::harness::trio::Trio;
 use crate::harness::{Directory, Server, Value, wait_for};
 use crate::operations::admin_cli::Admin;
@@ -83,6 +83,30 @@ fn a_new_member_shows_the_settings_of_the_shard_instead_of_its_own() {
     let newcomer = Server::start(&["--maxmemory", "10mb"]);
     admin.does(&format!("join {}", address(newcomer.port)));
     wait_for("the shard's value", || (newcomer.info("maxmemory") == "0").then_some(()));
+}
+
+#[test]
+fn a_member_that_joined_later_may_get_initial_members_but_not_lose_them() {
+    let (mut trio, admin) = trio();
+    let (lost, directory) = (trio.others(trio.leader())[0], Directory::new());
+    let file = directory.join(FILE);
+    std::fs::write(&file, "").expect("it is the test's");
+    let successor = Server::launch(CAIRN, free_port(), directory, Vec::new());
+    wait_for("the new server", || answers(successor.port).then_some(()));
+    trio.nodes[lost].kill();
+    admin.does(&format!("replace {} {}", address(trio.nodes[lost].port), address(successor.port)));
+    trio.nodes[lost] = successor;
+    let members: Vec<String> = trio.nodes.iter().map(|server| address(server.port)).collect();
+    std::fs::write(&file, format!("initial-members {}\n", members.join(" "))).expect("it is the test's");
+    admin.await_status(0, "the next start changes initial-members");
+    trio.nodes[lost].kill();
+    trio.nodes[lost].relaunch();
+    admin.await_well();
+    assert_eq!(trio.nodes[lost].client().run("REPLICAOF NO ONE"), Value::ok());
+    assert_eq!(trio.nodes[lost].client().run("INCR key"), Value::Integer(2));
+
+    std::fs::write(&file, "replicaof 127.0.0.1 1\n").expect("it is the test's");
+    admin.await_status(5, "it lacks initial-members");
 }
 
 #[test]

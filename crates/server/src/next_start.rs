@@ -88,7 +88,7 @@ fn compare(config: &Config, next: &Settings) -> anyhow::Result<()> {
         "election-timeout-ms has changed, which needs a restart of all nodes at once"
     );
     let has_lost_members = next.initial_members.is_empty() && now.initial_members.len() > 1 && !now.cluster_enabled;
-    ensure!(!has_lost_members || next.replicaof.is_some(), "it lacks initial-members");
+    ensure!(!has_lost_members, "it lacks initial-members");
     ensure!(
         keeps_secret(config, next),
         "its secret for peers has changed, and cluster-secret-old lacks the present one"

@@ -72,10 +72,12 @@ impl KnownNodes {
         others.retain(|other| other.node != me);
         let (local, listed) = match node.cluster() {
             Some(_) => (node.local_address(), Vec::new()),
-            None => match InitialMembers::in_settings(&node.config.current(), node.process.member_index) {
-                Some(listed) => (listed.local().1.address.clone(), listed.others()),
-                None => (node.peering_member(raft::ReplicaId(0))?.peer_address, Vec::new()),
-            },
+            None => {
+                let listed = InitialMembers::in_settings(&node.config.current(), node.process.member_index);
+                let joined = node.peering_member(raft::ReplicaId(0)).map(|me| me.peer_address);
+                let local = joined.or_else(|| Some(listed.as_ref()?.local().1.address.clone()))?;
+                (local, listed.map(|listed| listed.others()).unwrap_or_default())
+            }
         };
         // Add the addresses in `initial-members` that differ from those that the group knows.
         let is_new = |listed: &PeerAddress| others.iter().all(|other| other.address != listed.address);

@@ -42,6 +42,10 @@ pub fn starts_on_copy(node: &ControlPlane) -> bool {
 }
 
 pub(super) fn open_port(node: &ControlPlane, access: PeerAccess) -> io::Result<()> {
+    // With `initial-members` it is open from the start, also on a server that has joined without them.
+    if node.process.member_index.is_some() {
+        return Ok(());
+    }
     let port = node.config.current().on_demand_peer_port();
     let too_high = || io::Error::other("port + 10000 exceeds 65535, so there is no port for other servers");
     let shard = node.single_shard().ok_or_else(|| io::Error::other("it has no shard of its own"))?;
@@ -62,10 +66,7 @@ pub fn listen_to_peers(node: &ControlPlane, host: &str) -> Result<(), NotDone> {
     if !is_loopback(host) && settings.peer_secret().is_empty() && !settings.encrypts_peers() {
         return Err("servers on different machines need the same masterauth, which this one does not have".into());
     }
-    if node.process.member_index.is_none() {
-        open_port(node, PeerAccess::Full)?;
-    }
-    Ok(())
+    Ok(open_port(node, PeerAccess::Full)?)
 }
 
 /// Lets other servers join this server's shard, and returns this server's peer address. `host` is the host at which
