@@ -277,7 +277,7 @@ fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
         ),
         DiskFault::Moved(path) => (
             format!("has lost {path}, which was moved, replaced or deleted"),
-            "keep the node running, and put it back; a copy will not do. Otherwise start the node with an empty dir once `ok-to-stop` agrees; if no other node has a sound copy, \
+            "keep the node running, and put it back; a copy will not do. Otherwise run `cairn-admin replace`, or start the node with an empty dir once `ok-to-stop` agrees; if no other node has a sound copy, \
              first copy its data to another server with `cairn-admin import`. SIGTERM saves its keys",
         ),
     };

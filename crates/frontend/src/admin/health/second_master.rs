@@ -72,13 +72,13 @@ pub(super) fn of_other_cluster(node: &Service) -> Option<Problem> {
         (
             format!("is also a member in the cluster of {survivor}, which has other data"),
             format!(
-                "if that cluster has the right data, back up this one, stop all its nodes, and start them with an empty dir. Otherwise stop that cluster, or run `cairn-admin remove NODE` against {survivor}"
+                "if the clusters are unrelated, move NODE, or run `cairn-admin remove NODE` against {survivor}. If this one has formed by mistake, back it up, stop all its nodes, and start them with an empty dir"
             ),
         )
     } else if !displaced.is_empty() {
         (
             format!("has lost {} to another cluster, so clients read other data there", displaced.join(" and ")),
-            "to get them back, back up that cluster, stop all its nodes, and start them with an empty dir. Otherwise remove them here".to_owned(),
+            "if that cluster is unrelated, move its node, or replace the member here. If it has formed by mistake, back it up, stop all its nodes, and start them with an empty dir".to_owned(),
         )
     } else {
         return None;
