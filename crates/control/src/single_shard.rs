@@ -10,6 +10,7 @@ pub(crate) mod conflict;
 pub(crate) mod initial_members;
 pub(crate) mod join;
 mod moved_members;
+pub(crate) mod newcomers;
 mod own_host;
 pub(crate) mod second_master;
 pub(crate) mod sought;

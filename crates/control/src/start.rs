@@ -20,7 +20,7 @@ use crate::pubsub::streams;
 use crate::quarantine::witness;
 use crate::replicas::leadership::observe_status;
 use crate::single_shard::state::SingleShard;
-use crate::single_shard::{bootstrap, join};
+use crate::single_shard::{bootstrap, join, newcomers};
 use crate::upgrade::negotiation;
 use crate::{reconciler, sole_voter, zone_readers};
 
@@ -105,7 +105,7 @@ async fn run_replica(
     tasks::spawn(feed::fork_at_cold_start(Arc::clone(node), Arc::clone(&home), group.clone()));
     tasks::spawn(crate::check::run(Arc::clone(node), Arc::clone(&home), group.clone()));
     tasks::spawn(promotion::leave_interim(Arc::clone(node), Arc::clone(&home), group.clone()));
-    tasks::spawn(bootstrap::admit_newcomers(group.clone(), shard.take_newcomers()));
+    tasks::spawn(newcomers::admit_newcomers(group.clone(), shard.take_newcomers()));
     let mut status = group.status();
     loop {
         let now = status.borrow_and_update().clone();

@@ -237,7 +237,7 @@ pub(crate) async fn watch_admission(node: Arc<ControlPlane>, group: raft::Group,
         if status.stopped.is_some() {
             return;
         }
-        // A learner of `initial-members` asks to become a voter instead (bootstrap.rs).
+        // A learner of `initial-members` asks to become a voter instead (newcomers.rs).
         let is_listed = node.process.member_index.is_some() && status.voters.contains_key(&group.me().replica);
         let me = node.peering_member(group.me().replica).or_else(|| is_listed.then(|| group.me().clone()));
         let Some(me) = me else { continue };

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use raft::{Class, Clock as _, Group, GroupId, Member, PeerAddress};
 
 use crate::control_plane::ControlPlane;
-use crate::peer::addresses::any_node_at;
+use crate::peer::addresses::{PeerTransport, any_node_at};
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::{ANSWER_WITHIN, ask, ask_all};
 use crate::single_shard::conflict::{Rival, RivalRole};
@@ -110,21 +110,7 @@ pub async fn notify_second_master(node: &ControlPlane, server: &SoughtServer) ->
         ask(transport, peer, &Request::Membership { group, index: status.membership_index }).await;
     }
     if answer == Some(Answer::NotNow) {
-        // The server may be one of the `initial-members` that has returned empty.
-        let me = node.peering_member(me.replica).unwrap_or_else(|| me.clone());
-        let survivor = Survivor {
-            cluster: None,
-            client_address: node.client_address(&me),
-            peer_address: me.peer_address,
-            is_cut_off: false,
-            member_hostname: String::new(),
-        };
-        ask(transport, peer, &Request::SeekMember(survivor)).await;
-        // Or it is starting, and waits for members that have moved while it was down.
-        for PeerAddress { node, address } in transport.addresses().all() {
-            let moved = Request::NodeAddress(group, node, address);
-            drop(ask_all(transport, std::slice::from_ref(peer), &moved, ANSWER_WITHIN));
-        }
+        notify_starting_server(node, transport, peer, group, me).await;
     }
     let found = match answer {
         Some(Answer::SecondMaster { address, serves: true }) => Some((address, RivalRole::Master)),
@@ -138,6 +124,30 @@ pub async fn notify_second_master(node: &ControlPlane, server: &SoughtServer) ->
         shard.conflicts.record(rival, node.clock.monotonic_ns());
     }
     has_answered
+}
+
+/// Tells a server that may not have opened a group yet what it needs for that. If it is empty, it needs the address of
+/// this server. If it has data, it needs the addresses of the members that moved while it was down.
+async fn notify_starting_server(
+    node: &ControlPlane,
+    transport: &PeerTransport,
+    peer: &PeerAddress,
+    group: GroupId,
+    me: &Member,
+) {
+    let me = node.peering_member(me.replica).unwrap_or_else(|| me.clone());
+    let survivor = Survivor {
+        cluster: None,
+        client_address: node.client_address(&me),
+        peer_address: me.peer_address,
+        is_cut_off: false,
+        member_hostname: String::new(),
+    };
+    ask(transport, peer, &Request::SeekMember(survivor)).await;
+    for member in transport.addresses().all() {
+        let request = Request::NodeAddress(group, member.node, member.address);
+        drop(ask_all(transport, std::slice::from_ref(peer), &request, ANSWER_WITHIN));
+    }
 }
 
 /// Keeps a server superseded that was so before its restart, unless it has joined another group since.
