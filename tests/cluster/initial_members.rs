@@ -63,7 +63,7 @@ fn a_drained_node_that_returns_empty_replaces_its_former_self() {
     admin.await_well();
 }
 
-/// Three listed masters with a key, and two nodes that have joined later. Only those two have an `Admin`.
+/// Three listed masters with a key, and two nodes that have joined later. `admin` asks only those two.
 struct Grown {
     listed: [Server; 3],
     later: [Server; 2],

@@ -10,6 +10,7 @@
 //! | `identity` | stores the node's id and replica manifest, and checks that no second process or node claims them |
 //! | `replicas` | creates and hosts a replica, and follows its leadership |
 //! | `single_shard` | bootstraps or joins the only shard of a node without a cluster, and chooses its voters |
+//! | `survivors` | keeps empty `initial-members` from bootstrapping while other nodes have the data |
 //! | `sole_voter` | supports a node whose data comes from a backup, or is the last copy of its shard |
 //! | `cluster` | holds the topology, the metadata group and the routes of a cluster |
 //! | `shard_map` | tells the proxy which shard has a slot, and which node leads that shard |

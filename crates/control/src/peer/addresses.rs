@@ -48,7 +48,8 @@ impl Addresses {
         self.replace(topology.nodes().iter().map(|(node, info)| (NodeId(node.0), at(&info.endpoint))));
     }
 
-    /// Outside of a cluster: adopts the addresses in the membership of the only group, once it has read them.
+    /// Outside of a cluster: adopts the addresses in the membership of the only group. Ignores the empty status of a
+    /// group that is still opening.
     pub(crate) fn follow_members(&self, status: &Status) {
         let members = status.voters.values().chain(status.learners.values());
         if !status.voters.is_empty() {
@@ -109,7 +110,8 @@ impl Addresses {
         known.iter().map(|(node, known)| PeerAddress { node: *node, address: known.newest().to_owned() }).collect()
     }
 
-    /// Narrows [`any_node_at`] a member's stored address to that member, if it has moved away or another has moved there.
+    /// Turns a request for [`any_node_at`] a member's stored address into one for that member, if the address no longer
+    /// identifies it: the member has moved away, or another member has moved there.
     pub(crate) fn after_moves(&self, to: &PeerAddress) -> PeerAddress {
         let known = self.known.read();
         let is_taken = known.values().any(|other| other.heard.as_ref() == Some(&to.address));

@@ -19,7 +19,7 @@ use crate::control_plane::ControlPlane;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::{ANSWER_WITHIN, ask, ask_each};
 
-/// The pause between two rounds. A node is probed once it has missed the heartbeats of this long.
+/// The pause between two rounds. A node is probed once it has answered no heartbeat for this long.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long a probed node may take to answer. The node that has asked for the probe waits longer.
 const PROBE_WITHIN: Duration = Duration::from_millis(500);
@@ -58,7 +58,7 @@ async fn find_relayed(reconciler: &Reconciler, group: &Group, topology: &Topolog
     if unreached.is_empty() {
         return BTreeSet::new();
     }
-    // The voters of its shards are the nodes that keep it a leader.
+    // Also ask the voters of its shards: it stays their leader while they reach it.
     let has_unreached =
         |replicas: &&[topology::Replica]| replicas.iter().any(|one| unreached.contains(&NodeId(one.node.0)));
     let shards = topology.shards().values().map(|shard| &shard.replicas[..]).filter(has_unreached);
@@ -81,7 +81,7 @@ fn heard_and_silent(group: &Group) -> (Vec<Member>, Vec<Member>) {
     members.filter(|member| member.replica != group.me().replica).partition(is_heard)
 }
 
-/// Transfers the leadership to a voter that reaches more nodes than this one, so that it cannot come back.
+/// Transfers the leadership to a voter that reaches more nodes than this one. With a tie the two would alternate.
 async fn maybe_hand_over(reconciler: &Reconciler, group: &Group) {
     let (heard, silent) = heard_and_silent(group);
     let all: Vec<NodeId> = heard.iter().chain(&silent).chain([group.me()]).map(|member| member.node).collect();
@@ -102,7 +102,7 @@ async fn maybe_hand_over(reconciler: &Reconciler, group: &Group) {
     }
 }
 
-/// Those of these nodes that answer this one, without itself.
+/// Returns the `nodes` that answer a probe. Skips this node.
 async fn probe(node: &ControlPlane, nodes: &[NodeId]) -> Vec<NodeId> {
     let Some(transport) = node.transport() else { return Vec::new() };
     let nodes: BTreeSet<NodeId> = nodes.iter().copied().filter(|id| *id != node.id()).collect();

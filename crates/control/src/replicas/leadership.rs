@@ -66,7 +66,7 @@ pub(crate) fn observe_status(node: &ControlPlane, replica: &Replica, status: &St
         negotiation::agree(node, replica);
         propose_configured_settings(node, replica);
     }
-    // Nobody proposes this node's configuration to a replicated shard that has data, so stop showing it.
+    // Nobody proposes this node's configuration to a shard with data, except on a single server, so stop showing it.
     if replica.shard.applied.revision() > 0 && !is_single_server(node) {
         node.propagation.applied_settings.confirm_defaults(replica, &node.config);
     }

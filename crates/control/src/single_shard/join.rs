@@ -42,7 +42,7 @@ pub fn starts_on_copy(node: &ControlPlane) -> bool {
 }
 
 pub(super) fn open_port(node: &ControlPlane, access: PeerAccess) -> io::Result<()> {
-    // With `initial-members` it is open from the start, also on a server that has joined without them.
+    // A server with `initial-members` has opened the port at its start.
     if node.process.member_index.is_some() {
         return Ok(());
     }

@@ -7,8 +7,8 @@ use raft::{Member, Status};
 
 use crate::control_plane::ControlPlane;
 
-/// On the leader, which is `local`: a member whose stored address is outdated, with its current addresses. A single
-/// server has stored no peer address at all.
+/// Finds a member whose stored peer address is outdated, and returns it with its current addresses. `local` is the
+/// leader itself. Its stored address is empty if it began as a single server.
 pub(super) fn find(node: &ControlPlane, status: &Status, local: &Member) -> Option<Member> {
     let addresses = node.transport()?.addresses();
     let moved = addresses.moved();

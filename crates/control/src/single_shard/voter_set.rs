@@ -134,7 +134,7 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
             report("storing the address of a server", group.set_member(moved)).await;
             continue;
         }
-        // A superseded server adds no applicant, which would serve its data.
+        // A superseded server must add no replica, because that replica would serve the wrong data.
         if !leads || !chooses_voters(&node) || node.superseded_by().is_some() {
             continue;
         }

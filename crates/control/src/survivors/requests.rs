@@ -43,7 +43,7 @@ pub(crate) fn may_have_remote_peers(node: &ControlPlane) -> bool {
     !settings.peer_secret().is_empty() || settings.encrypts_peers()
 }
 
-/// Whether this node has neither a replica of a replicated server nor a cluster with other nodes or slots.
+/// Whether this node has yet to join or bootstrap a shard or a cluster.
 fn is_empty(node: &ControlPlane) -> bool {
     match node.cluster() {
         Some(_) if node.survivors.has_joined.load(Ordering::Relaxed) => false,
@@ -57,7 +57,7 @@ fn has_slots(node: &ControlPlane) -> bool {
     topology.is_some_and(|topology| topology.shards().values().any(|shard| !shard.slots.is_empty()))
 }
 
-/// Whether the member had a host name that is unknown here. Then this node has only got that member's IP address.
+/// Whether the sought member has an unknown host name. Then this node is unrelated, and only reuses its IP address.
 fn seeks_other_host(node: &ControlPlane, survivor: &Survivor) -> bool {
     let (settings, sought) = (node.config.current(), &survivor.member_hostname);
     let own = &settings.cluster_announce_hostname;

@@ -24,11 +24,11 @@ pub(crate) struct Survivors {
     pub(super) started_ns: u64,
     /// Whether a server on this machine knew a member at this port when this process started.
     pub(super) is_expected: AtomicBool,
-    /// Those that came while this node was empty.
+    /// The survivors that reached this node while it was empty.
     pub(super) awaited: Mutex<BTreeMap<NodeId, Survivor>>,
     /// Whether the node has been in a cluster with slots. It does not join by itself after CLUSTER RESET.
     pub(super) has_joined: AtomicBool,
-    /// The client address of one from another cluster, and the monotonic time of its last request.
+    /// The client address of a node of another cluster, and the monotonic time of its last request.
     pub(super) foreign: Mutex<Option<(String, u64)>>,
 }
 

@@ -22,7 +22,7 @@ pub(crate) fn assigned_and_unavailable_slots(node: &Service) -> Option<(usize, u
     }
 }
 
-/// How many slots have no master that this node would send clients to, because it knows none or takes it for failed.
+/// How many slots have no master, or a failed one, in this node's view.
 pub(super) fn failed_slots(node: &Service) -> usize {
     node.routing_table.routing_snapshot().adapter.as_ref().map_or(0, |adapter| adapter.view().coverage().failed)
 }

@@ -55,7 +55,7 @@ pub(super) fn of_rival(node: &Service) -> Option<Problem> {
         (false, _) if node.control.home().is_in_touch() => return None,
         (false, _) => (
             format!("has lost its master: {address} has returned without the data"),
-            format!("{PROMOTE} NODE REPLICAOF NO ONE. Save the keys of {address} that you need with BGSAVE, move the file out of its dir, and then send it REPLICAOF with the address NODE. If it has initial-members, stop all of those instead, and start them with an empty dir before the promotion"),
+            format!("{PROMOTE} NODE REPLICAOF NO ONE. Save the keys of {address} that you need with BGSAVE, move the file out of its dir, and then send it REPLICAOF with the address NODE. If {address} has initial-members, do this before the promotion instead: stop all listed servers, and start them with an empty dir"),
         ),
     };
     let member = member.map(|id| id.to_string()).unwrap_or_default();
