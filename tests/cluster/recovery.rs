@@ -2,7 +2,7 @@
 
 use crate::backup::tool::Tool;
 use crate::harness::nodes::{Nodes, address};
-use crate::harness::server::{Process, answers};
+use crate::harness::server::{CAIRN, Process, answers, free_port};
 use crate::harness::{Directory, Server, Value, wait_for};
 use crate::operations::admin_cli::{Admin, port_of};
 use crate::operations::metrics::{metric, page};
@@ -95,6 +95,47 @@ fn one_survivor_of_three_continues_and_the_others_return_empty() {
     admin.await_well();
     nodes.list[2].kill();
     assert_eq!(count(&nodes, &[0, 1], "new"), KEYS);
+}
+
+#[test]
+#[ignore = "slow"]
+fn lost_nodes_save_the_writes_that_they_have_taken_without_the_survivor() {
+    let mut nodes = Nodes::create_with(3, 0, &DIRECTIVES);
+    let admin = Admin::of(&nodes.list[2..]);
+    admin.await_well();
+    set_all(&nodes, &[0, 1, 2], "old");
+    first_shard(&nodes, &admin);
+    nodes.list[..2].iter_mut().for_each(Server::kill);
+    admin.await_status(6, "`cairn-admin recover`");
+    admin.does("recover --force");
+    admin.await_status(5, "start it only while the survivors of the recovery run");
+    nodes.list[2].kill();
+    nodes.list[..2].iter_mut().for_each(Server::relaunch);
+    set_all(&nodes, &[0, 1], "doomed");
+
+    // One learns of the recovery at its start, and cannot save at first. The other one learns of it while it runs.
+    nodes.list[0].kill();
+    let obstacle = nodes.list[0].directory().join("data/superseded.new");
+    std::fs::write(&obstacle, "").expect("it is the test's");
+    nodes.list[2].restart();
+    nodes.list[0].relaunch();
+    wait_for("a problem", || admin.run("status").1.contains("cannot save them").then_some(()));
+    std::fs::remove_file(obstacle).expect("it is the test's");
+    let backups = wait_for("two backups", || {
+        let (code, status, _) = admin.run("status");
+        let path = |line: &str| Some(line.split_once("which the backup ")?.1.strip_suffix(" has")?.to_owned());
+        Some(status.lines().filter_map(path).collect::<Vec<_>>()).filter(|paths| code == 0 && paths.len() == 2)
+    });
+    assert_eq!(count(&nodes, &[0, 1, 2], "old"), KEYS);
+    for backup in backups {
+        let directory = Directory::new();
+        Admin::offline().does(&format!("restore {backup} --dir {}", directory.join("data").display()));
+        let restored = Server::launch(CAIRN, free_port(), directory, Vec::new());
+        wait_for("the restored server", || answers(restored.port).then_some(()));
+        (0..KEYS).for_each(|number| assert_eq!(restored.client().run(&format!("GET key:{number}")).text(), "doomed"));
+        std::fs::remove_dir_all(backup).expect("it is the test's");
+    }
+    admin.await_well();
 }
 
 #[test]

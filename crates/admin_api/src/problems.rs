@@ -286,6 +286,12 @@ fn start_or_recover(cluster: &Cluster, group: &Shard) -> String {
     )
 }
 
+/// Whether several nodes are down that may not know of a recovery. Together they could elect leaders of their own.
+fn may_form_lost_majority(cluster: &Cluster) -> bool {
+    let is_recovered = cluster.shards.iter().chain(&cluster.metadata).any(|group| group.recoveries > 0);
+    is_recovered && cluster.nodes.iter().filter(|node| !node.answers).count() > 1
+}
+
 fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
     let address = &node.address;
     if !node.answers {
@@ -298,6 +304,10 @@ fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
             cluster.shards.iter().chain(&cluster.metadata).any(|group| cluster.has_lost_majority(group));
         let advice = match &*cluster.mode {
             "cluster" if needs_recovery => "start it; if it is lost: replace it after `cairn-admin recover`".to_owned(),
+            "cluster" if may_form_lost_majority(cluster) => format!(
+                "start it only while the survivors of the recovery run, or it may take writes that are then lost. If it is gone for good: `cairn-admin replace {} NEW-HOST:PORT`",
+                short_id(&node.id)
+            ),
             "cluster" => format!("start it; if it is lost: `cairn-admin replace {} NEW-HOST:PORT`", short_id(&node.id)),
             _ if node.role == "voter" && needs_recovery => "start that Sentinel".to_owned(),
             _ if node.role == "voter" => "start that Sentinel; if another one runs, it takes over the vote".to_owned(),

@@ -80,6 +80,7 @@ pub use failover::successor::choose_successor;
 pub use failover::tls_ports::tls_address;
 pub use identity::duplicates::held_back_address;
 pub use identity::local_node::ManifestStore;
+pub use identity::local_replicas::{LocalReplica, LocalReplicas};
 pub use identity::manifest::Peering;
 pub use lifecycle::Failure;
 pub use migration::manual::{
@@ -121,9 +122,11 @@ pub use pubsub::packed::PackedMessages;
 pub use pubsub::requests::{DECLINED, ask_subscribers, other_members};
 pub use quarantine::acknowledged::Notes;
 pub use reconciler::{forbids_meeting, request_leadership, reset};
-pub use recovery::requests::{LocalCopy, compare_slots, is_forgotten, local_copies, recover_metadata};
+pub use recovery::requests::{
+    LocalCopy, compare_slots, failed_rescue, is_forgotten, local_copies, recover_metadata, rescued_copies,
+};
 pub use replicas::leadership::{retire, until_successors_are_shown};
-pub use replicas::resources::{OpenCrashMarker, ReplicaResources};
+pub use replicas::resources::{OpenCrashMarker, ReplicaResources, Rescue};
 pub use shard_map::ShardMap;
 pub use single_shard::conflict::{Rival, RivalRole};
 pub use single_shard::join::{
@@ -137,7 +140,7 @@ pub use single_shard::state::{OpenPort, PeerAccess};
 pub use single_shard::voter_set::{
     awaits_initial_members, chooses_voters, future_second_voter, lost_last_replica, remove_server, until_voters_are_odd,
 };
-pub use sole_voter::{LocalReplica, LocalReplicas, StoredCluster};
+pub use sole_voter::StoredCluster;
 pub use start::run;
 pub use survivors::requests::{awaited_survivor, foreign_survivor, local_member_ports, record_expected};
 pub use upgrade::formats::Formats;

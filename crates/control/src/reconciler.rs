@@ -30,7 +30,7 @@
 //! - `reset` makes a node leave its cluster (CLUSTER RESET).
 //! - `leader_transfer` makes a replica the leader (CLUSTER FAILOVER).
 //! - `recover_shard`, `missed_migrations` and `recover_meta` continue a group that has lost its majority, and `superseded`
-//!   takes its former replicas out of service.
+//!   takes its former replicas out of service. `lost_writes` saves them.
 
 mod bootstrap;
 mod capacity;
@@ -42,6 +42,7 @@ mod leader_transfer;
 mod leadership;
 mod links;
 mod location;
+mod lost_writes;
 mod meet;
 mod members;
 mod meta_leader;

@@ -8,11 +8,12 @@
 use std::io;
 
 use platform::DynLogStore;
-use raft::{GroupId, LogStore, PeerAddress, ReplicaId, Status, StoredMembers};
+use raft::{GroupId, LogStore, PeerAddress, Status, StoredMembers};
 use topology::{ShardId, Topology};
 
 use crate::cluster::stored_topology;
 use crate::control_plane::ControlPlane;
+use crate::identity::local_replicas::LocalReplica;
 use crate::identity::manifest::{ManifestEntry, Peering, ReplicaManifest};
 use crate::peer::messages::Identity;
 use crate::single_shard::initial_members::InitialMembers;
@@ -22,45 +23,6 @@ use crate::single_shard::initial_members::InitialMembers;
 const ALONE: u64 = u64::MAX;
 /// The marker that follows [`ALONE`] for as long as [`former_members`] lists an address.
 const REGROWN: u64 = u64::MAX - 1;
-
-/// A replica of a shard, as listed in a node's manifest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LocalReplica {
-    /// Its group.
-    pub group: GroupId,
-    /// Its id.
-    pub replica: ReplicaId,
-    /// The hash key (seed) for the shard's hash tables.
-    pub hash_key: [u64; 2],
-}
-
-/// The replicas in a node's manifest.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LocalReplicas {
-    /// The metadata group, if the node belongs to a cluster.
-    pub cluster: Option<GroupId>,
-    /// The replicas of shards.
-    pub shards: Vec<LocalReplica>,
-}
-
-impl LocalReplicas {
-    /// Decodes a node's manifest.
-    ///
-    /// # Errors
-    /// If the manifest is damaged, or a newer version has written it.
-    pub fn from_manifest(record: &[u8]) -> Result<Self, &'static str> {
-        let manifest = ReplicaManifest::decode(record)?;
-        let held = |held: &ManifestEntry| LocalReplica {
-            group: held.identity.group,
-            replica: held.identity.replica,
-            hash_key: held.identity.hash_key,
-        };
-        Ok(Self {
-            cluster: manifest.meta.as_ref().map(|identity| identity.group),
-            shards: manifest.shards.iter().map(held).collect(),
-        })
-    }
-}
 
 impl LocalReplica {
     /// Encodes the manifest of a node that holds only this replica, as the only voter of its group.
@@ -165,7 +127,10 @@ pub(crate) fn follow(node: &ControlPlane, status: &Status) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use raft::ReplicaId;
+
     use super::*;
+    use crate::identity::local_replicas::LocalReplicas;
 
     #[test]
     fn a_record_names_what_it_was_written_for() {

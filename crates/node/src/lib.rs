@@ -16,7 +16,7 @@ mod node;
 pub use config;
 pub use control::{
     ClusterProbe, Failure, Formats, KnownLeader, LocalReplica, LocalReplicas, ManifestStore, Notes, OpenCrashMarker,
-    OpenPort, PeerAccess, Peering, Peers, ReplicaProbe, StoredCluster,
+    OpenPort, PeerAccess, Peering, Peers, ReplicaProbe, Rescue, StoredCluster,
 };
 pub use frontend::{
     AllocatorBytes, AuditLine, AuditTrail, CpuTimes, Job, JobSpec, Launcher, Loader, Loading, MemoryProbe, Restart,

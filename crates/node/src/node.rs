@@ -17,7 +17,7 @@ use std::time::Duration;
 use config::Config;
 use control::{
     ClusterProbe, ControlPlane, ControlPlaneOptions, Failure, Formats, ManifestStore, Notes, OpenCrashMarker, OpenPort,
-    Peering, Peers, ReplicaResources,
+    Peering, Peers, ReplicaResources, Rescue,
 };
 use frontend::{AuditTrail, ErrorLine, Frontend, Launcher, MemoryProbe, Restart, SentinelState, Setup, System};
 use platform::tasks::{self, Workers};
@@ -70,6 +70,8 @@ pub struct Start {
     pub ask_disk_space: Box<dyn Fn() -> Option<DiskSpace> + Send + Sync>,
     /// Creates the marker that names the item in which a replica has died.
     pub open_crash_marker: OpenCrashMarker,
+    /// Saves the replicas that a recovery has superseded; `None` if the platform has no files.
+    pub rescue: Option<Box<dyn Rescue>>,
     /// Where values go beyond `maxmemory-resident`; `None` if the node holds no data.
     pub spill_store: Option<Arc<dyn shard::SpillStore>>,
     /// For tests: the store to which replicas spill all values after each command.
@@ -117,6 +119,7 @@ impl Node {
             disk_space: start.ask_disk_space,
             record_data_bytes: setup.record_data_bytes(),
             open_crash_marker: start.open_crash_marker,
+            rescue: start.rescue,
             spills_all_to: start.spills_all_to,
         };
         let options = ControlPlaneOptions {

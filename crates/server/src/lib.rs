@@ -45,6 +45,7 @@ mod sentinel_mode;
 mod serve;
 mod sole_voter;
 mod spill;
+mod superseded_copies;
 mod tls;
 mod tools;
 

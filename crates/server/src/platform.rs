@@ -117,6 +117,7 @@ pub(crate) fn start(
     member_index: Option<usize>,
     peering: Option<Peering>,
     Opened { identity, store, .. }: Opened,
+    rescue: Option<Box<dyn node::Rescue>>,
     tls: &Tls,
     audit: Arc<AuditTrail>,
 ) -> anyhow::Result<(Node, Store)> {
@@ -125,6 +126,7 @@ pub(crate) fn start(
     // The node reports a damaged manifest when it starts.
     let held = LocalReplicas::from_manifest(&identity.record()).unwrap_or_default();
     start.open_crash_marker = open_crash_markers(&config.current().dir, &held, store.clone())?;
+    start.rescue = rescue;
     start.spill_store = Some(crate::spill::open(config));
     start.record = Box::new(NodeManifest(identity));
     start.notes = Box::new(NodeNotes(store.notes()));
@@ -192,6 +194,7 @@ fn without_disk(config: &Config, id: NodeId, tls: &Tls, audit: Arc<AuditTrail>) 
         audit,
         ask_disk_space: Box::new(|| None),
         open_crash_marker: Box::new(|_| None),
+        rescue: None,
         spill_store: None,
         spills_all_to: None,
     })

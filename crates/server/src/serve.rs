@@ -30,6 +30,7 @@ use crate::process::{file_limit, files, restart, systemd};
 use crate::saved_users;
 use crate::sentinel_mode::port;
 use crate::sole_voter;
+use crate::superseded_copies::SupersededCopies;
 use crate::tls::Tls;
 
 /// The reply to a remote client in protected mode, in Valkey's words.
@@ -236,7 +237,8 @@ async fn start_node(
     config.read_next_start_with(|config| crate::next_start::read(config).ok()?);
     config.find_edits(raft::Clock::wall_ms(&crate::process::clock::SystemClock));
     let discarded_ms = discarded_data::read(&settings.dir)?;
-    let (node, store) = platform::start(config, member_index, None, opened, tls, audit.trail())?;
+    let rescue = Box::new(SupersededCopies::new(&settings.dir, &opened.store));
+    let (node, store) = platform::start(config, member_index, None, opened, Some(rescue), tls, audit.trail())?;
     // Hold back clients until it is known whether there are RDB or AOF files to load.
     node.loading().hold();
     if local_members::is_expected(settings.client_port()) {

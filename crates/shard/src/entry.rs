@@ -643,6 +643,15 @@ pub fn entry_time_ms(payload: &[u8]) -> Option<u64> {
     Some(u64::from_le_bytes(*payload.get(4..HEADER_BYTES)?.first_chunk()?))
 }
 
+/// Whether an entry may change keys. One that cannot be read may.
+pub(crate) fn may_change_keys(payload: &[u8]) -> bool {
+    use EntryKind::{Check, Feed, Fence, Functions, Settings, Users};
+    let has_no_keys = |header: Header| {
+        header.items == 0 || matches!(header.kind, Settings | Fence | Functions | Users | Feed | Check)
+    };
+    entry_time_ms(payload).is_some() && !read_header(payload).is_ok_and(has_no_keys)
+}
+
 /// Builds the entry with which a new history begins. It must be the first entry of its term.
 pub fn fork_entry(now_ms: u64) -> Vec<u8> {
     let mut payload = Vec::new();

@@ -100,7 +100,7 @@ pub use limits::transit::{Transit, TransitClaim};
 pub use limits::waiters::{WAITERS_OOM, WaiterClaim};
 pub use log_items::{LogItem, LogItems};
 pub use log_migrations::migrations_in;
-pub use log_time::newest_entry_time_ms;
+pub use log_time::{newest_entry_time_ms, newest_write};
 pub use log_users::logged_users;
 pub use pubsub::message::PubSubMessage;
 pub use pubsub::subscribers::{CountSubscribers, NodeSubscribers};

@@ -180,6 +180,7 @@ impl Host {
             log_store: DynLogStore::new(self.disk.clone()),
             log_bounds: LOG_BOUNDS,
             open_crash_marker: Box::new(|_| None),
+            rescue: None,
             spill_store: None,
             spills_all_to: self
                 .world

@@ -146,6 +146,8 @@ pub(crate) enum Request {
     MayBootstrap,
     /// Which of these nodes answer you? Nodes up to version 0.3.0 refuse the request.
     ProbeNodes(Vec<NodeId>),
+    /// Has the recovered log of this shard kept this entry? Nodes up to version 0.3.0 refuse the request.
+    HasEntry { group: GroupId, entry: LogId },
 }
 
 /// The nodes that have failed, according to the leader of the metadata group. All other nodes count as alive.

@@ -31,7 +31,7 @@ use crate::proxy_only::answer::oldest_users_version;
 use crate::pubsub::broadcast;
 use crate::quarantine::{decision, outdated_sole_voter, witness};
 use crate::reconciler::{self, answer_probe};
-use crate::recovery::requests::answer_recoveries;
+use crate::recovery::requests::{answer_has_entry, answer_recoveries};
 use crate::replicas::health;
 use crate::single_shard::voter_set::chooses_voters;
 use crate::single_shard::{join, second_master};
@@ -130,6 +130,9 @@ impl PeerService for Peers {
                 }
                 Some(Request::ReadableShards) => Work::Boxed(zone_readers::poll::answer(Arc::clone(&self.node))),
                 Some(Request::ProbeNodes(ids)) => Work::Boxed(Box::pin(answer_probe(Arc::clone(&self.node), ids))),
+                Some(Request::HasEntry { group, entry }) => {
+                    Work::Boxed(Box::pin(answer_has_entry(Arc::clone(&self.node), group, entry)))
+                }
                 Some(Request::Store { group, index }) => Work::Store(Arc::clone(&self.node), group, index),
                 Some(Request::ReplicaLog { group, replica }) => {
                     Work::ReplicaLog(Arc::clone(&self.node), group, replica)
@@ -242,6 +245,7 @@ impl Peers {
                 | Request::ReadPoint { .. }
                 | Request::ReadableShards
                 | Request::ProbeNodes(_)
+                | Request::HasEntry { .. }
                 | Request::Store { .. }
                 | Request::ReplicaLog { .. }
                 | Request::Truncated { .. }

@@ -10,7 +10,7 @@ use topology::{MigrationPhase, ShardId, Topology};
 
 use super::groups::end_replica;
 use super::reopen::open_or_replace;
-use super::{PAUSE, POLL_EVERY, Reconciler, recover_shard};
+use super::{PAUSE, POLL_EVERY, Reconciler, lost_writes, recover_shard};
 use crate::cluster::{ANNOUNCE_EVERY, ANNOUNCE_TIMEOUT, STOPPING_FOR_NS};
 use crate::identity::duplicates::DuplicateNodes;
 use crate::identity::manifest::ManifestEntry;
@@ -91,14 +91,20 @@ async fn reconcile_replicas(reconciler: &Reconciler, topology: &Topology) -> io:
     let desired = topology.held_by(cluster.me()).filter_map(|(group, replica)| Some((group.shard()?, replica)));
     let (recovering, desired): (Vec<(ShardId, &topology::Replica)>, Vec<_>) =
         desired.partition(|(shard, _)| recover_shard::pending_voter(reconciler, topology, *shard).is_some());
-    for ManifestEntry { identity, since } in &held {
+    let is_unwanted = |ManifestEntry { identity, since }: &&ManifestEntry| {
         let shard = ShardId(identity.group.0);
         let is_desired = desired.iter().any(|(of, replica)| *of == shard && replica.id.0 == identity.replica.0);
         let is_recovered_here = recovering.iter().any(|(of, _)| *of == shard);
         // A topology that is older than the replica does not list it either, so only a newer one can remove it.
-        if !is_desired && !is_recovered_here && topology.version() >= *since {
-            end_replica(reconciler, shard).await?;
-        }
+        !is_desired && !is_recovered_here && topology.version() >= *since
+    };
+    let (superseded, mut ended): (Vec<_>, Vec<_>) =
+        held.iter().filter(is_unwanted).partition(|held| lost_writes::is_superseded(topology, held));
+    if !superseded.is_empty() && lost_writes::save(reconciler, topology, &superseded).await {
+        ended.extend(superseded);
+    }
+    for held in ended {
+        end_replica(reconciler, ShardId(held.identity.group.0)).await?;
     }
     for (shard, replica) in desired {
         let has = |held: &ManifestEntry| held.identity.group.0 == shard.0;

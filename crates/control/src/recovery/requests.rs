@@ -1,8 +1,11 @@
 //! What the admin API and other nodes ask of this node for a recovery.
 
+use std::sync::Arc;
+
+use bytes::Bytes;
 use raft::{GroupId, GroupLog, LogId, LogStore, NodeId};
 use tokio::sync::oneshot;
-use topology::{LoggedSlots, MissedMoves};
+use topology::{LoggedSlots, MissedMoves, generation_of};
 
 use crate::control_plane::ControlPlane;
 use crate::not_done::NotDone;
@@ -88,6 +91,33 @@ pub async fn is_forgotten(node: &ControlPlane) -> bool {
         }
     }
     false
+}
+
+/// The backups of this node's superseded replicas.
+pub fn rescued_copies(node: &ControlPlane) -> Vec<String> {
+    node.resources.rescue.as_ref().filter(|_| node.cluster().is_some()).map(|rescue| rescue.list()).unwrap_or_default()
+}
+
+/// Why this node cannot save its superseded replicas. It gets no new ones meanwhile.
+pub fn failed_rescue(node: &ControlPlane) -> Option<String> {
+    node.cluster()?.recovery.failed_save.lock().as_ref().map(|(why, _)| why.clone())
+}
+
+/// Answers [`Request::HasEntry`]. Only a log of a later generation counts, because another lost node may have the same
+/// lost writes.
+pub(crate) async fn answer_has_entry(node: Arc<ControlPlane>, group: GroupId, entry: LogId) -> Bytes {
+    let log = node.log_store.load(group).unwrap_or_default();
+    let has_it =
+        log.last.is_some_and(|last| last.index >= entry.index && generation_of(last.term) > generation_of(entry.term))
+            && match log.purged.filter(|purged| purged.index >= entry.index) {
+                // RAFT: one leader wrote both, so the earlier entry precedes the later one in every log.
+                Some(purged) => purged.term == entry.term,
+                None => {
+                    let read = node.log_store.read(group, entry.index, entry.index.saturating_add(1), usize::MAX).await;
+                    read.is_ok_and(|entries| entries.first().is_some_and(|own| own.id == entry))
+                }
+            };
+    if has_it { Answer::Accepted(None) } else { Answer::NotNow }.encode()
 }
 
 /// Answers [`Request::Recoveries`].

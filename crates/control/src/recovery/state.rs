@@ -23,6 +23,8 @@ pub(crate) struct RecoveryState {
     pub(crate) admitted_by: Mutex<Option<String>>,
     /// Notified when another node has started, which may know of a recovery.
     pub(crate) node_started: Notify,
+    /// Why the superseded replicas could not be saved, and the monotonic time of that attempt.
+    pub(crate) failed_save: Mutex<Option<(String, u64)>>,
     pub(crate) meta_requests: mpsc::Sender<MetaRequest>,
     pub(crate) waiting_meta_requests: Mutex<Option<mpsc::Receiver<MetaRequest>>>,
 }
@@ -35,6 +37,7 @@ impl RecoveryState {
             last_topology: Mutex::default(),
             admitted_by: Mutex::default(),
             node_started: Notify::new(),
+            failed_save: Mutex::default(),
             meta_requests,
             waiting_meta_requests: Mutex::new(Some(waiting)),
         }

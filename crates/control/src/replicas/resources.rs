@@ -6,16 +6,26 @@ use std::sync::{Arc, OnceLock};
 
 use config::{Config, ShardSettings};
 use parking_lot::Mutex;
+use platform::tasks::LocalFuture;
 use platform::tasks::Workers;
 use platform::{DiskSpace, DynClock, DynLogStore, LogBounds};
 use raft::{GroupId, LogStore};
 use shard::{CrashMarker, Fence, Inbox, OnSettings, Replica, Stats};
 use tokio::time::Instant;
 
+use crate::identity::local_replicas::LocalReplicas;
 use crate::propagation::applied_settings::{AppliedSettings, ReplicaSettings};
 
 /// Creates the crash marker for a replica whose group is about to be opened; `None` if the platform keeps none.
 pub type OpenCrashMarker = Box<dyn Fn(GroupId) -> Option<Box<dyn CrashMarker>> + Send + Sync>;
+
+/// Saves the replicas that a recovery has superseded.
+pub trait Rescue: Send + Sync {
+    /// Writes these closed replicas as a backup, and returns its path.
+    fn save(&self, replicas: LocalReplicas) -> LocalFuture<'static, io::Result<String>>;
+    /// The paths of the backups that an operator has not removed yet.
+    fn list(&self) -> Vec<String>;
+}
 
 /// The threads, the limits and the callbacks that the replicas of a node use.
 pub struct ReplicaResources {
@@ -37,6 +47,8 @@ pub struct ReplicaResources {
     pub record_data_bytes: Box<dyn Fn(u64) + Send + Sync>,
     /// Creates the crash marker of a replica.
     pub open_crash_marker: OpenCrashMarker,
+    /// `None` if the platform has no files.
+    pub rescue: Option<Box<dyn Rescue>>,
     /// For tests: the store to which replicas spill all values after each command.
     pub spills_all_to: Option<Arc<dyn shard::SpillStore>>,
 }

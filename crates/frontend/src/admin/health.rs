@@ -60,6 +60,7 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         let advice = "stop that node, and save its copy with `cairn-admin recover --dir DIR --output BACKUP`. Then start it with an empty dir";
         found.push(problem("damage", "has writes that its master has lost".to_owned(), advice));
     }
+    found.extend(of_failed_rescue(node));
     found.extend(replicas.iter().filter_map(of_replica));
     found.extend(replicas.iter().filter_map(|replica| availability::of_availability(node, replica)));
     let conflict = second_master::of_rival(node).or_else(|| sentinels::of_second_master(node));
@@ -99,6 +100,18 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         found.push(Problem { is_outage: true, allows_restart: true, ..expired });
     }
     found
+}
+
+fn of_failed_rescue(node: &Service) -> Option<Problem> {
+    let text = format!(
+        "may have writes that a recovery has lost, and cannot save them: {}",
+        control::failed_rescue(&node.control)?
+    );
+    Some(problem(
+        "disk",
+        text,
+        "free space there, and it tries again. To give those writes up, start it with an empty dir",
+    ))
 }
 
 /// A server that is meant to have replicas, and is the only member of its shard.

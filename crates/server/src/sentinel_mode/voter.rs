@@ -40,7 +40,7 @@ pub(crate) fn run(call: VoterCommand, store_options: StoreOptions) -> anyhow::Re
     runtime.block_on(async {
         let mut signals = Signals::new(log, tls.clone(), audit.clone())?;
         let opened = platform::open(&config.current().dir, store_options)?;
-        let (node, store) = platform::start(&config, None, peering, opened, &tls, audit.trail())?;
+        let (node, store) = platform::start(&config, None, peering, opened, None, &tls, audit.trail())?;
         let (reason, may_be_last_copy) = tokio::select! {
             biased;
             signal = signals.stop() => (signal.to_owned(), false),

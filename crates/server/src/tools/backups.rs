@@ -56,6 +56,7 @@ pub(crate) use list::list;
 pub(crate) use log_show::show_log;
 pub(crate) use log_skip::skip_items;
 pub(crate) use recover::{continue_alone, recover};
+pub(crate) use rescue::rescue_closed;
 pub(crate) use restore::{Destination, restore};
 pub(crate) use staging::refuse_unfinished_restore;
 pub(crate) use take::take;

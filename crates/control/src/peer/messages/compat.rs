@@ -80,6 +80,7 @@ impl Request {
             | Self::SeekMember(_)
             | Self::MayBootstrap
             | Self::ProbeNodes(_)
+            | Self::HasEntry { .. }
             | Self::MissedChanges { .. }
             | Self::Check { .. } => out.with_bytes(PROTO, &self.to_proto()),
             Self::Promote(group) => out.about(72, *group),

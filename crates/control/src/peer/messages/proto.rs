@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use config::SharedValue;
 use prost::Message as _;
-use raft::{GroupId, NodeId};
+use raft::{GroupId, LogId, NodeId};
 use shard::{CheckProgress, CheckQuery, CheckReply, KeyDigest, ReadPoint, VoterReport, WriteQuota};
 
 use super::{Answer, Request};
@@ -55,6 +55,9 @@ impl Request {
                 is_cut_off: survivor.is_cut_off,
                 member_hostname: survivor.member_hostname,
             }),
+            Self::HasEntry { group, entry: LogId { term, index } } => {
+                Kind::HasEntry(proto::HasEntryRequest { group: bytes_of(group), term, index })
+            }
             Self::MayBootstrap => Kind::MayBootstrap(Empty {}),
             Self::ProbeNodes(nodes) => Kind::ProbeNodes(ids_of_nodes(nodes)),
             Self::Membership { group, index } => {
@@ -101,6 +104,9 @@ impl Request {
                 is_cut_off: request.is_cut_off,
                 member_hostname: request.member_hostname,
             }),
+            Kind::HasEntry(proto::HasEntryRequest { group, term, index }) => {
+                Self::HasEntry { group: id_of(group)?, entry: LogId { term, index } }
+            }
             Kind::MayBootstrap(_) => Self::MayBootstrap,
             Kind::ProbeNodes(ids) => Self::ProbeNodes(nodes_of(ids)?),
             Kind::Membership(proto::MembershipRequest { group, index }) => {

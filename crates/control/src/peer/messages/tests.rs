@@ -70,6 +70,7 @@ fn requests_come_back_as_they_were_and_cuts_are_noticed() {
             member_hostname: "two.example".to_owned(),
         }),
         Request::MayBootstrap,
+        Request::HasEntry { group: GroupId(4), entry: LogId { term: 2, index: 3 } },
         Request::ProbeNodes(vec![NodeId([1; 20]), NodeId([2; 20])]),
         Request::Check { group: GroupId(4), id: 5, version: 1, query: shard::CheckQuery::Keys(vec![6, 7]) },
         Request::Membership { group: GroupId(4), index: 9 },

@@ -61,6 +61,10 @@ pub(in crate::admin) fn warnings(node: &Service) -> impl Iterator<Item = Warning
         let text = "clients need NO PASSWORD, because the rule nopass overrides requirepass".to_owned();
         warning("requirepass", text, "give the user default a password with ACL SETUSER")
     });
+    let rescued = control::rescued_copies(&node.control).into_iter().map(|path| {
+        let text = format!("a recovery may have lost acknowledged writes, which the backup {path} has");
+        warning("dir", text, "restore it into a separate server, copy the keys that you need, and delete that folder")
+    });
     let others = [open, rotating, runaway, late, unnamed].into_iter().flatten().chain(announced::warnings(node));
-    [expiring, unverified, unchecked].into_iter().flatten().chain(unsaved).chain(others)
+    [expiring, unverified, unchecked].into_iter().flatten().chain(unsaved).chain(rescued).chain(others)
 }

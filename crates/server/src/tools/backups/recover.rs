@@ -30,7 +30,7 @@ pub(crate) fn recover(
     terminal: &Terminal,
 ) -> anyhow::Result<Vec<String>> {
     StoppedNode::run(settings, |StoppedNode { dir, opened, held }| match output {
-        Some(output) => runtime()?.block_on(rescue::rescue(&opened.store, held, output, terminal)),
+        Some(output) => runtime()?.block_on(rescue::rescue(&opened.store, held, output, Some(terminal))),
         None => make_only_voter(settings, opened, held, is_confirmed, terminal).with_context(|| dir.clone()),
     })
 }

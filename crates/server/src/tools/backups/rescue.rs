@@ -16,16 +16,21 @@ use storage::Store;
 
 use super::histories::record_forks;
 use super::stopped_node::{StoredLog, warning_if_differs};
-use super::{short_id, show_coverage};
+use super::{runtime, short_id, show_coverage};
 use crate::process::clock::SystemClock;
 use crate::tools::terminal::Terminal;
+
+/// Writes a backup of replicas that a running node has closed.
+pub(crate) fn rescue_closed(store: &Store, closed: &LocalReplicas, output: &Path) -> anyhow::Result<()> {
+    runtime()?.block_on(rescue(store, closed, output, None)).map(drop)
+}
 
 /// Writes the backup. Returns the lines of the result.
 pub(super) async fn rescue(
     store: &Store,
     held: &LocalReplicas,
     output: &Path,
-    terminal: &Terminal,
+    terminal: Option<&Terminal>,
 ) -> anyhow::Result<Vec<String>> {
     let cluster = match held.cluster {
         Some(group) => Some(StoredCluster::read(store, group).await.context("the cluster's metadata cannot be read")?),
@@ -50,18 +55,20 @@ pub(super) async fn rescue(
         format!("shard {}: slots {slots}, log up to index {} of term {}", short_id(&id), last.index, last.term)
     };
     let mut lines: Vec<String> = shards.iter().map(line).collect();
-    for (replica, _, last) in &shards {
-        warning_if_differs(store, replica, last.index).await?.inspect(|warning| terminal.print_status(warning));
-    }
-    if terminal.is_dry_run {
-        return Ok(lines);
+    if let Some(terminal) = terminal {
+        for (replica, _, last) in &shards {
+            warning_if_differs(store, replica, last.index).await?.inspect(|warning| terminal.print_status(warning));
+        }
+        if terminal.is_dry_run {
+            return Ok(lines);
+        }
     }
     let now_ms = SystemClock.wall_ms();
     let mut writer = Writer::begin(output, now_ms)?;
     let server = env!("CARGO_PKG_VERSION").to_owned();
     let mut manifest = Manifest { server, begun_ms: now_ms, is_cluster: held.cluster.is_some(), ..Manifest::default() };
     for (done, (replica, slots, last)) in shards.into_iter().enumerate() {
-        terminal.step("copying shards", done as u64, lines.len() as u64)?;
+        terminal.map_or(Ok(()), |terminal| terminal.step("copying shards", done as u64, lines.len() as u64))?;
         let copy = copy(store, replica, slots, last, &mut writer).await?;
         let newest_ms = node::newest_entry_time_ms(store, replica.group).await?;
         manifest.reaches_ms = manifest.reaches_ms.max(newest_ms.unwrap_or(now_ms)).max(copy.since_ms);

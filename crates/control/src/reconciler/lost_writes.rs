@@ -1,0 +1,74 @@
+//! Saves the replicas that a recovery has superseded, before the node drops them.
+//!
+//! Such a replica may have writes that the recovered shard lacks: its last ones before the loss, or those that it has
+//! acknowledged with other lost nodes since. It is saved unless a node of the recovered shard has its newest write.
+
+use std::time::Duration;
+
+use raft::{Clock as _, GroupId};
+use topology::{Group, ShardId, Topology};
+
+use super::Reconciler;
+use super::superseded::close_replica;
+use crate::identity::local_replicas::{LocalReplica, LocalReplicas};
+use crate::identity::manifest::ManifestEntry;
+use crate::peer::addresses::peer;
+use crate::peer::messages::{Answer, Request};
+use crate::peer::request::{ANSWER_WITHIN, ask_each};
+
+/// The pause after a save has failed.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+
+/// Whether this replica belongs to an earlier generation of its shard.
+pub(super) fn is_superseded(topology: &Topology, held: &ManifestEntry) -> bool {
+    let group = Group::Shard(ShardId(held.identity.group.0));
+    topology.recoveries().any(|(recovered, recovery)| recovered == group && held.since < recovery.version)
+}
+
+/// Closes these superseded replicas, and saves those with writes of their own. Returns whether they may be dropped.
+pub(super) async fn save(reconciler: &Reconciler, topology: &Topology, superseded: &[&ManifestEntry]) -> bool {
+    let (node, recovery) = (&reconciler.node, &reconciler.cluster().recovery);
+    let Some(rescue) = &node.resources.rescue else { return true };
+    let failed_ns = recovery.failed_save.lock().as_ref().map(|(_, at_ns)| *at_ns);
+    if failed_ns.is_some_and(|at_ns| Duration::from_nanos(node.clock.monotonic_ns() - at_ns) < RETRY_AFTER) {
+        return false;
+    }
+    let mut shards = Vec::new();
+    for ManifestEntry { identity, .. } in superseded {
+        recovery.supersede(identity.replica);
+        if !close_replica(reconciler, ShardId(identity.group.0)).await {
+            return false;
+        }
+        if has_own_writes(reconciler, topology, identity.group).await {
+            shards.push(LocalReplica::from(identity));
+        }
+    }
+    let mut failure = None;
+    if !shards.is_empty() {
+        match rescue.save(LocalReplicas { cluster: Some(GroupId(topology.cluster().0)), shards }).await {
+            Ok(path) => tracing::warn!("the recovery may have lost writes of this node: its data is saved in {path}"),
+            Err(why) => {
+                tracing::error!("this node keeps its data from before the recovery, because it cannot save it: {why}");
+                failure = Some((why.to_string(), node.clock.monotonic_ns()));
+            }
+        }
+    }
+    let is_saved = failure.is_none();
+    *recovery.failed_save.lock() = failure;
+    is_saved
+}
+
+async fn has_own_writes(reconciler: &Reconciler, topology: &Topology, group: GroupId) -> bool {
+    let entry = match shard::newest_write(&reconciler.log_store, group).await {
+        Ok(Some(entry)) => entry,
+        Ok(None) => return false,
+        // The save reports the error.
+        Err(_) => return true,
+    };
+    let replicas = topology.replicas(Group::Shard(ShardId(group.0))).iter();
+    let others = replicas.filter(|replica| replica.node != reconciler.cluster().me());
+    let others: Vec<_> =
+        others.filter_map(|other| Some(peer(other.node, &topology.node(other.node)?.endpoint))).collect();
+    let answers = ask_each(&reconciler.transport, &others, &Request::HasEntry { group, entry }, ANSWER_WITHIN).await;
+    !answers.contains(&Some(Answer::Accepted(None)))
+}
