@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::{Error, files, keys, watchdog};
 
-/// A larger file is not copied, because sled would fall too far behind. Its reads come mostly from the disk.
+/// A larger file is copied only after a sign of damage, because sled falls far behind. Its reads come mostly from the disk.
 pub(crate) const FILE_BYTES_MAX: u64 = 256 << 20;
 /// The file is damaged once this many faithful copies have failed.
 const FAILURES_MAX: usize = 2;

@@ -146,6 +146,17 @@ fn a_partly_truncated_log_store_is_noticed_while_clients_write() {
 }
 
 #[test]
+fn damage_is_noticed_in_a_log_store_that_is_too_large_for_a_check() {
+    let (server, admin) = alone("");
+    assert_eq!(server.client().run("SET order paid"), Value::ok());
+    admin.says("check", 0, "keys: 1");
+    let mut file = File::options().write(true).open(data(&server).join("raft/db")).unwrap();
+    file.set_len(257 << 20).unwrap();
+    file.write_all(&[0xa5; 100]).unwrap();
+    admin.await_status(6, "could not start again");
+}
+
+#[test]
 fn files_with_an_overwritten_head_are_noticed_without_a_check() {
     let overwrite = |path: PathBuf| File::options().write(true).open(path).unwrap().write_all(&[0xa5; 100]).unwrap();
     let (mut server, admin) = alone("");

@@ -62,11 +62,8 @@ impl SledSigns {
         })
     }
 
-    fn is_touched_since(self, before: Self) -> bool {
-        self.is_empty && !before.is_empty
-            || before.has_header && !self.has_header
-            || self.modified < before.modified
-            || self.settings_changed != before.settings_changed
+    fn is_overwritten_since(self, before: Self) -> bool {
+        self.is_empty && !before.is_empty || before.has_header && !self.has_header || self.modified < before.modified
     }
 }
 
@@ -97,20 +94,22 @@ impl FileWatch {
         if has_shrunk(&self.dir.join("marks")) {
             let _stopping = shared.queue.push(Work::Refresh);
         }
-        let is_touched = self.is_sled_touched() | shared.may_sled_be_truncated.swap(false, Ordering::Relaxed);
+        let signs = SledSigns::read(&self.dir).and_then(|now| Some((now, self.sled.replace(now)?)));
+        let is_suspect = signs.is_some_and(|(now, before)| now.is_overwritten_since(before))
+            | shared.may_sled_be_truncated.swap(false, Ordering::Relaxed);
+        if is_suspect {
+            tracing::info!("another program may have changed raft/db: verifying it");
+            verifier.suspect_damage();
+        }
+        // A change of the owner or the permissions also sets the ctime, so that alone is no sign of damage.
+        let is_touched =
+            is_suspect || signs.is_some_and(|(now, before)| now.settings_changed != before.settings_changed);
         if is_touched || self.was_sled_touched {
             let _stopping = shared.queue.push(Work::Refresh);
             verifier.request(Box::new(warn_if_unverified));
         }
         self.was_sled_touched = is_touched;
         self.check_snapshots(shared, &before);
-    }
-
-    /// Whether another program has written sled's files since the last call.
-    fn is_sled_touched(&mut self) -> bool {
-        let Some(signs) = SledSigns::read(&self.dir) else { return false };
-        let before = self.sled.replace(signs);
-        before.is_some_and(|before| signs.is_touched_since(before))
     }
 
     fn check_snapshots(&mut self, shared: &Shared, before: &BTreeMap<PathBuf, u64>) {

@@ -4,6 +4,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use raft::{IndexVerdict, OnIndexVerdict};
@@ -23,11 +24,18 @@ pub(super) struct SledVerifier {
     reserve: Arc<Reserve>,
     /// The callers that wait for the next trial; `None` while no trial runs.
     waiters: Mutex<Option<Vec<OnIndexVerdict>>>,
+    /// The file shows a sign of damage, so the next trial copies it at any size.
+    is_suspect: AtomicBool,
 }
 
 impl SledVerifier {
     pub(super) fn new(shared: Arc<Shared>, raft: PathBuf, reserve: Arc<Reserve>) -> Arc<Self> {
-        Arc::new(Self { shared, raft, reserve, waiters: Mutex::default() })
+        Arc::new(Self { shared, raft, reserve, waiters: Mutex::default(), is_suspect: AtomicBool::new(false) })
+    }
+
+    /// Lifts the size limit for the next trial.
+    pub(super) fn suspect_damage(&self) {
+        self.is_suspect.store(true, Ordering::Relaxed);
     }
 
     /// Calls `done` with the result of a trial that begins after this call.
@@ -72,7 +80,7 @@ impl SledVerifier {
         }
         let path = self.raft.join("db");
         let bytes = std::fs::metadata(&path)?.len();
-        if bytes > trial::FILE_BYTES_MAX {
+        if !self.is_suspect.swap(false, Ordering::Relaxed) && bytes > trial::FILE_BYTES_MAX {
             let why = format!("the file has more than {} MB", trial::FILE_BYTES_MAX >> 20);
             return Ok(IndexVerdict::Skipped(why));
         }
