@@ -86,7 +86,7 @@ fn a_new_member_shows_the_settings_of_the_shard_instead_of_its_own() {
 }
 
 #[test]
-fn a_member_that_joined_later_may_get_initial_members_but_not_lose_them() {
+fn a_member_that_joined_later_may_get_initial_members_and_lose_them() {
     let (mut trio, admin) = trio();
     let (lost, directory) = (trio.others(trio.leader())[0], Directory::new());
     let file = directory.join(FILE);
@@ -105,7 +105,28 @@ fn a_member_that_joined_later_may_get_initial_members_but_not_lose_them() {
     assert_eq!(trio.nodes[lost].client().run("REPLICAOF NO ONE"), Value::ok());
     assert_eq!(trio.nodes[lost].client().run("INCR key"), Value::Integer(2));
 
-    std::fs::write(&file, "replicaof 127.0.0.1 1\n").expect("it is the test's");
+    std::fs::write(&file, "").expect("it is the test's");
+    admin.await_status(0, "the next start changes initial-members");
+    trio.nodes[lost].kill();
+    trio.nodes[lost].relaunch();
+    admin.await_well();
+}
+
+#[test]
+fn a_founding_voter_needs_its_initial_members() {
+    let _room = Room::take(3);
+    let ports = [(); 3].map(|()| free_port());
+    let servers = ports.map(|port| {
+        let directory = Directory::new();
+        let text = format!("initial-members {}\n", ports.map(address).join(" "));
+        std::fs::write(directory.join(FILE), text).expect("it is the test's");
+        Server::launch(CAIRN, port, directory, vec!["--admin-port".to_owned(), free_port().to_string()])
+    });
+    wait_for("three servers", || ports.into_iter().all(answers).then_some(()));
+    let admin = Admin::of(&servers);
+    admin.await_well();
+    std::fs::write(servers[1].directory().join(FILE), format!("replicaof 127.0.0.1 {}\n", ports[0]))
+        .expect("it is the test's");
     admin.await_status(5, "it lacks initial-members");
 }
 

@@ -87,8 +87,6 @@ fn compare(config: &Config, next: &Settings) -> anyhow::Result<()> {
         next.election_timeout_ms == now.election_timeout_ms,
         "election-timeout-ms has changed, which needs a restart of all nodes at once"
     );
-    let has_lost_members = next.initial_members.is_empty() && now.initial_members.len() > 1 && !now.cluster_enabled;
-    ensure!(!has_lost_members, "it lacks initial-members");
     ensure!(
         keeps_secret(config, next),
         "its secret for peers has changed, and cluster-secret-old lacks the present one"

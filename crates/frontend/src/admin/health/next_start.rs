@@ -64,6 +64,11 @@ fn read(node: &Service) -> Result<Settings, (String, &'static str)> {
     let users = users.map_err(|_| ("its aclfile does not load".to_owned(), REPAIR_USERS))?;
     let checked = (node.process.check_configuration)(&node.config);
     let mut next = checked.map_err(|why| (format!("of its configuration: {why}"), REPAIR))?;
+    // A server that has joined later finds the others without the list.
+    let needs_list = node.control.cluster().is_none() && !node.control.is_peered();
+    if needs_list && next.initial_members.is_empty() && node.config.current().initial_members.len() > 1 {
+        return Err(("of its configuration: it lacks initial-members".to_owned(), REPAIR));
+    }
     // A node without a configuration file may have an aclfile too.
     if let Some(users) = users.filter(|_| next.aclfile == aclfile) {
         next.users = users;
