@@ -28,6 +28,19 @@ fn await_replication(master: SocketAddr, replica: SocketAddr) {
 }
 
 #[test]
+fn a_replica_joins_although_it_connects_from_an_address_that_it_does_not_bind() {
+    let _room = Room::take(2);
+    let [master, replica] = [7, 8].map(|host| SocketAddr::from(([127, 0, 2, host], free_port())));
+    let directories = [Directory::new(), Directory::new()];
+    let flags = format!("--bind {} --replicaof {} {}", replica.ip(), master.ip(), master.port());
+    let arguments: Vec<String> = flags.split(' ').map(str::to_owned).collect();
+    let _master = start(master, &directories[0], None);
+    let _replica =
+        Process::start(command(CAIRN, replica.port(), &directories[1], &arguments), &directories[1].join("log"));
+    await_replication(master, replica);
+}
+
+#[test]
 fn a_pair_finds_together_after_one_or_both_have_moved() {
     let _room = Room::take(2);
     let (ports, directories) = ([free_port(), free_port()], [Directory::new(), Directory::new()]);

@@ -70,9 +70,7 @@ pub(crate) async fn open_group(
             identity
         }
         (None, None) if manifest.peering.is_some_and(|peering| !peering.join_addresses.is_empty()) => {
-            let identity = join::request_admission(node, &transport, || join::join_addresses(node)).await?;
-            decision::begin_fresh(&log_store, identity.group).await?;
-            identity
+            join_by_invitation(node, &log_store, &transport).await?
         }
         (None, None) => bootstrap_alone(node, settings.client_port())?,
         (None, Some(listed)) => {
@@ -136,6 +134,19 @@ async fn find_other_members(
     transport.addresses().follow_list(&Vec::from_iter(others.iter().map(Member::address)));
     tasks::spawn(own_host::renew(Arc::clone(node), id, transport.clone()));
     others
+}
+
+/// Gets a fresh replica from the shard whose invitation the manifest holds.
+async fn join_by_invitation(
+    node: &Arc<ControlPlane>,
+    log_store: &DynLogStore,
+    transport: &PeerTransport,
+) -> io::Result<Identity> {
+    let identity = join::request_admission(node, transport, || join::join_addresses(node)).await?;
+    decision::begin_fresh(log_store, identity.group).await?;
+    // The stored host is the source address of a connection, on which this server may not listen.
+    tasks::spawn(own_host::renew(Arc::clone(node), identity.group, transport.clone()));
+    Ok(identity)
 }
 
 /// Where the other members may be. A member may have moved to another of the listed addresses.

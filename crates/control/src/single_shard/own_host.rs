@@ -1,4 +1,4 @@
-//! Renews the stored host of a server without `initial-members` that has started at another IP address.
+//! Renews the stored host of a server without `initial-members` that does not listen there.
 //!
 //! The stored host is the one at which its peers have reached it. Behind NAT that is no address of its machine. So the
 //! server takes a new host only when nobody reaches it at the stored one, and a peer has reached it at the new one.
@@ -14,7 +14,7 @@ use crate::control_plane::ControlPlane;
 use crate::peer::addresses::{PeerTransport, any_node_at};
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::{ANSWER_WITHIN, ask, ask_each};
-use crate::single_shard::join::is_loopback;
+use crate::single_shard::join::{is_loopback, join_addresses};
 
 /// The pause between two rounds of requests.
 const ASK_EVERY: Duration = Duration::from_millis(500);
@@ -84,7 +84,9 @@ fn peers(node: &ControlPlane, stored: &str) -> Vec<PeerAddress> {
         source.and_then(|source| Some(hostport::join(&source.host, source.port.checked_add(PEER_PORT_OFFSET)?)));
     let known = node.transport().map(|transport| transport.addresses().all()).unwrap_or_default();
     let known = known.into_iter().filter(|other| other.node != node.id()).map(|other| other.address);
-    known.chain(source).chain([stored.to_owned()]).map(|address| any_node_at(&address)).collect()
+    // A server that has just joined knows no member but the one that has invited it.
+    let invited_by = if node.other_nodes().is_empty() { join_addresses(node) } else { Vec::new() };
+    known.chain(invited_by).chain(source).chain([stored.to_owned()]).map(|address| any_node_at(&address)).collect()
 }
 
 fn store(node: &ControlPlane, stored: &str, host: &str) {
