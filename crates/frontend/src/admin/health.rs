@@ -280,7 +280,7 @@ fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
         DiskFault::Stalled => ("has a disk that does not answer".to_owned(), REPLACE),
         DiskFault::Unwritable(why) => (
             format!("cannot write to its data directory: {why}"),
-            "repair the disk or the permissions; otherwise stop the node once `ok-to-stop` agrees, and start it \
+            "free space or inodes, or repair the disk or the permissions; otherwise stop the node once `ok-to-stop` agrees, and start it \
              with an empty dir. If it has no replicas, keep the dir",
         ),
         DiskFault::Damaged(why) => (

@@ -17,7 +17,7 @@ use crate::service::Service;
 
 pub(super) const NOT_READY: &str = "LOADING This node does not know its cluster yet";
 const WAITS_FOR_MEMBERS: &str = "LOADING This node does not know its cluster yet: it loads its data, or waits for the other \
-    servers. Ask another node. Only if all others are lost for good, stop it and run `cairn-admin recover --dir`";
+    servers. Ask another node. If this one has never had the data, start it with an empty dir. Otherwise, only if all others are lost for good, stop it and run `cairn-admin recover --dir`";
 const LOADS_ALONE: &str = "LOADING This server loads its data: wait. Its log shows the progress";
 const WAITS_FOR_SPACE: &str =
     "LOADING This node cannot load its data, because it cannot write its cold values to the disk: free space there";

@@ -27,7 +27,9 @@ impl Need {
             Self::SuccessorIsFull => "clients could not connect there after a failover",
             Self::SuccessorLacksReplicas => "min-replicas-to-write there needs more replicas than a failover leaves",
             Self::AllReplicas => "min-replicas-to-write needs all of its replicas",
-            Self::NoSuccessor => "all of its replicas have priority 0 or cluster-replica-no-failover, or differ",
+            Self::NoSuccessor => {
+                "all of its replicas have priority 0 (in a cluster also cluster-replica-no-failover), or differ"
+            }
             Self::SecondVoter => "its only replica is in initial-members, and will be its second voter",
         }
     }
