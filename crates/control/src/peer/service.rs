@@ -193,53 +193,48 @@ impl Peers {
     }
 
     fn answer(&self, from: NodeId, request: Option<Request>) -> Answer {
+        let node = &self.node;
         match request {
             None => Answer::Refused("a message that this version does not know".to_owned()),
-            Some(Request::UsersVersion) => Answer::Index(oldest_users_version(&self.node)),
-            Some(Request::Users(group, users)) => propose_users_of_peer(&self.node, group, &users),
+            Some(Request::UsersVersion) => Answer::Index(oldest_users_version(node)),
+            Some(Request::Users(group, users)) => propose_users_of_peer(node, group, &users),
             Some(Request::FunctionsVersion(group)) => self.functions_version(group),
-            Some(Request::ModulesVersion) => Answer::Index(oldest_modules_version(&self.node)),
-            Some(Request::FeedConsumed(group, id)) => keep_feed_alive_for_peer(&self.node, group, &id),
-            Some(Request::Settings(group, lines)) => propose_settings_of_peer(&self.node, group, &lines),
-            Some(Request::Acknowledged { group, voters }) => witness::told(&self.node, group, voters),
-            Some(Request::LastAcknowledged { group, replica }) => {
-                witness::last_acknowledged(&self.node, group, replica)
-            }
-            Some(Request::Formats) => Answer::Formats(negotiation::local_formats(&self.node)),
-            Some(Request::Listeners) => Answer::Listeners(announced::local(&self.node.config.current())),
-            Some(Request::Profile) => profile_exchange::answer(&self.node),
-            Some(Request::Health(group)) => health::answer(&self.node, group),
+            Some(Request::ModulesVersion) => Answer::Index(oldest_modules_version(node)),
+            Some(Request::FeedConsumed(group, id)) => keep_feed_alive_for_peer(node, group, &id),
+            Some(Request::Settings(group, lines)) => propose_settings_of_peer(node, group, &lines),
+            Some(Request::Acknowledged { group, voters }) => witness::told(node, group, voters),
+            Some(Request::LastAcknowledged { group, replica }) => witness::last_acknowledged(node, group, replica),
+            Some(Request::Formats) => Answer::Formats(negotiation::local_formats(node)),
+            Some(Request::Listeners) => Answer::Listeners(announced::local(&node.config.current())),
+            Some(Request::Profile) => profile_exchange::answer(node),
+            Some(Request::Health(group)) => health::answer(node, group),
             Some(Request::Check { group, id, version: shard::DIGEST_VERSION, query }) => {
-                answer_check(&self.node, group, id, &query)
+                answer_check(node, group, id, &query)
             }
             Some(Request::Check { .. }) => Answer::Refused("its version computes other digests".to_owned()),
-            Some(Request::MissedChanges { group, users_version }) => {
-                missed_changes::answer(&self.node, group, users_version)
-            }
-            Some(Request::FreeMemory) => health::free_memory(&self.node),
-            Some(Request::Candidacy) => Answer::Candidacy(sentinels::own_candidacy(&self.node)),
-            Some(Request::SecondMaster { group, sender, leads }) => {
-                second_master::answer(&self.node, group, sender, leads)
-            }
-            Some(Request::SeekMember(survivor)) => survivors::answer(&self.node, from, survivor),
-            Some(Request::MayBootstrap) => survivors::answer_bootstrap(&self.node),
-            Some(Request::Membership { group, index }) => outdated_sole_voter::answer(&self.node, group, index),
+            Some(Request::MissedChanges { group, users_version: known }) => missed_changes::answer(node, group, known),
+            Some(Request::FreeMemory) => health::free_memory(node),
+            Some(Request::Candidacy) => Answer::Candidacy(sentinels::own_candidacy(node)),
+            Some(Request::SecondMaster { group, sender, leads }) => second_master::answer(node, group, sender, leads),
+            Some(Request::SeekMember(survivor)) => survivors::answer(node, from, survivor),
+            Some(Request::MayBootstrap) => survivors::answer_bootstrap(node),
+            Some(Request::Membership { group, index }) => outdated_sole_voter::answer(node, group, index),
             Some(Request::Promote(group)) => self.promote(group),
-            Some(Request::Process) => Answer::Process { node: self.node.id(), run: self.node.process.run },
+            Some(Request::Process) => Answer::Process { node: node.id(), run: node.process.run },
             Some(Request::Probe) => self.identity(),
             Some(Request::Bootstrap(invitation)) => self.form(&invitation),
-            Some(Request::Follow(member)) => join::admit(&self.node, member),
-            Some(Request::Join { member }) if chooses_voters(&self.node) => join::admit(&self.node, member),
+            Some(Request::Follow(member)) => join::admit(node, member),
+            Some(Request::Join { member }) if chooses_voters(node) => join::admit(node, member),
             Some(Request::Join { member }) => self.join(member),
             Some(Request::Change(group, payload)) => self.change(group, payload),
-            Some(Request::Leads { group, term, node }) => self.record_leader(group, term, node),
+            Some(Request::Leads { group, term, node: leader }) => self.record_leader(group, term, leader),
             Some(Request::Failed(report)) => self.record_failed(&report),
             Some(Request::Offsets(group)) => self.offsets(group),
-            Some(Request::Stopping(node)) => self.record_stopping(node, true),
-            Some(Request::Running(node)) => self.record_stopping(node, false),
-            Some(Request::IsMember(group, replica)) => reconciler::is_member(&self.node, group, replica),
-            Some(Request::Knows(cluster, node)) => self.knows(cluster, node),
-            Some(Request::Recoveries(cluster, node)) => answer_recoveries(&self.node, cluster, node),
+            Some(Request::Stopping(id)) => self.record_stopping(id, true),
+            Some(Request::Running(id)) => self.record_stopping(id, false),
+            Some(Request::IsMember(group, replica)) => reconciler::is_member(node, group, replica),
+            Some(Request::Knows(cluster, id)) => self.knows(cluster, id),
+            Some(Request::Recoveries(cluster, asker)) => answer_recoveries(node, cluster, asker),
             Some(
                 Request::ReadIndex(_)
                 | Request::ReadPoint { .. }
