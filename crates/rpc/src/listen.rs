@@ -177,6 +177,7 @@ impl PeerLinks {
 /// Runs HTTP/2 on a connection until the peer closes it, or the listener stops and the stream has ended.
 async fn serve_connection(connection: AuthenticatedConnection, service: GrpcService) {
     let mut stopped = service.stopped.clone();
+    let peer = connection.node;
     let service =
         PeerServer::new(service).max_decoding_message_size(GRPC_BYTES_MAX).max_encoding_message_size(GRPC_BYTES_MAX);
     let serving = http2::Builder::new(ConnectionTasks)
@@ -190,10 +191,15 @@ async fn serve_connection(connection: AuthenticatedConnection, service: GrpcServ
         .keep_alive_timeout(KEEPALIVE)
         .serve_connection(TokioIo::new(connection), TowerToHyperService::new(service));
     let mut serving = std::pin::pin!(serving);
-    // The dialer logs why a connection has broken.
+    // The dialer logs why a connection has broken, but it cannot tell that this side has closed it.
     tokio::select! {
         biased;
-        _ = &mut serving => return,
+        ended = &mut serving => {
+            if ended.is_err_and(|why| why.is_timeout()) {
+                tracing::info!("closed a connection from node {peer}, which has not answered a ping");
+            }
+            return;
+        }
         _ = stopped.changed() => serving.as_mut().graceful_shutdown(),
     }
     drop(serving.await);
