@@ -21,6 +21,7 @@ use crate::harness::server::{CAIRN, FILE, Process, answers, free_port};
 use crate::harness::tools::released;
 use crate::harness::trio::Trio;
 use crate::harness::{Client, Directory, Server, TIMEOUT, Value, skip, wait_for, wire};
+use crate::sentinel::promotion::await_reply;
 use crate::sentinel::promotion::wipe;
 
 fn trio() -> (Trio, Admin) {
@@ -282,6 +283,38 @@ fn voters_that_a_recovery_has_given_up_serve_nothing() {
         wait_for("a fenced voter", || has_noticed(&mut trio.nodes[node]).then_some(()));
     }
     assert_eq!(trio.leader(), survivor);
+
+    // They remember that, also when they start before the survivor.
+    trio.nodes.iter_mut().for_each(Server::kill);
+    for node in trio.others(survivor) {
+        trio.nodes[node].relaunch();
+        await_reply(trio.nodes[node].port, "GET lock", "MASTERDOWN");
+    }
+}
+
+#[test]
+fn quarantined_voters_elect_no_master_when_the_survivor_of_a_recovery_answers() {
+    let (mut trio, admin) = trio();
+    let survivor = trio.leader();
+    let lost = trio.others(survivor);
+    lost.iter().for_each(|node| trio.nodes[*node].kill());
+    admin.await_status(6, "has lost its majority");
+    Admin::of([&trio.nodes[survivor]]).does("recover --force");
+    trio.nodes[survivor].kill();
+    // A directory that is a copy waits for all voters.
+    for node in lost.iter().map(|node| &trio.nodes[*node]) {
+        let copy = "cp -a data copy && rm -r data && mv copy data";
+        let copied = Command::new("sh").args(["-ec", copy]).current_dir(node.directory().path()).status();
+        assert!(copied.expect("a shell").success());
+    }
+    lost.iter().for_each(|node| trio.nodes[*node].relaunch());
+    lost.iter().for_each(|node| await_reply(trio.nodes[*node].port, "GET key", "waits for the others"));
+    trio.nodes[survivor].relaunch();
+    for node in lost {
+        await_reply(trio.nodes[node].port, "GET key", "MASTERDOWN");
+        let log = trio.nodes[node].process().output();
+        assert!(!log.contains("without this server: restarting"), "it has opened its group: {log}");
+    }
 }
 
 #[test]

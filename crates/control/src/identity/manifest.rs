@@ -43,8 +43,8 @@ pub(crate) struct ReplicaManifest {
     /// The slots of the surviving replicas, from a recovery of the metadata group on this node until the topology
     /// records that recovery.
     pub(crate) logged_slots: Vec<LoggedSlots>,
-    /// A group that this server has bootstrapped at the address of another shard's member, and the client address of
-    /// the server that has stopped it.
+    /// A superseded group, and the client address of the server that has stopped it. This server has bootstrapped the
+    /// group at the address of another shard's member, or it has `initial-members` and the shard has continued without it.
     pub(crate) superseded: Option<(GroupId, String)>,
 }
 

@@ -85,11 +85,9 @@ pub(crate) async fn open_group(
         if let Some(members) = &sole {
             first_term = outdated_sole_voter::check_at_start(node, &log_store, &transport, &identity, members).await?;
         }
-        if listed.is_some() || node.is_peered() {
-            end_ms = superseded::wait_unless_current(node, &log_store, &transport, identity.group, &others).await?;
-        }
         let asked = sole_voter::others(node, listed.as_ref(), sole.is_some());
-        identity = replace_if_superseded(node, &log_store, &transport, identity, listed.as_ref(), &asked).await?;
+        (identity, end_ms) =
+            check_held(node, &log_store, &transport, identity, listed.as_ref(), &others, &asked).await?;
     }
     second_master::restore_superseded(node, identity.group);
     // Set the group id BEFORE the log is opened, so that the shard settings that are read from the log also set the
@@ -183,24 +181,56 @@ fn spawn_tasks(
     tasks::spawn(voter_set::keep(Arc::clone(node), group.clone()));
 }
 
-/// Returns the identity of the replica to open: a fresh one if the replica is quarantined and its group continues
-/// without it. `others` are asked about that, beside the members in its log.
-async fn replace_if_superseded(
+/// Waits until the stored replica may be opened, or a fresh one replaces it. Returns the identity to open, and the time
+/// of the last entry in the stored log. `asked` are asked about a quarantine, beside the `members` in that log.
+async fn check_held(
     node: &ControlPlane,
     log_store: &DynLogStore,
     transport: &PeerTransport,
-    identity: Identity,
+    held: Identity,
     listed: Option<&InitialMembers>,
-    others: &[PeerAddress],
-) -> io::Result<Identity> {
-    let group = identity.group;
-    if !decision::check(node, log_store, transport, &identity, others).await? {
-        return Ok(identity);
-    }
-    let members = match decision::wait_for_decision(node, log_store, transport, &identity, others).await? {
-        QuarantineDecision::Usable => return Ok(identity),
-        QuarantineDecision::Superseded(members) => members,
+    members: &[Member],
+    asked: &[PeerAddress],
+) -> io::Result<(Identity, u64)> {
+    let has_peers = listed.is_some() || node.is_peered();
+    let wait_unless_current = async || match has_peers {
+        true => superseded::wait_unless_current(node, log_store, transport, held.group, members).await,
+        false => Ok(0),
     };
+    let end_ms = wait_unless_current().await?;
+    if !decision::check(node, log_store, transport, &held, asked).await? {
+        return Ok((held, end_ms));
+    }
+    // A survivor may start during the quarantine, and its answer may even end it.
+    let watch_for_survivor = async {
+        loop {
+            tokio::time::sleep(superseded::ASK_EVERY).await;
+            wait_unless_current().await?;
+        }
+    };
+    let decision = tokio::select! {
+        biased;
+        decision = decision::wait_for_decision(node, log_store, transport, &held, asked) => decision,
+        failure = watch_for_survivor => failure,
+    }?;
+    wait_unless_current().await?;
+    match decision {
+        QuarantineDecision::Usable => Ok((held, end_ms)),
+        QuarantineDecision::Superseded(members) => {
+            Ok((replace_superseded(node, log_store, transport, held.group, listed, &members).await?, end_ms))
+        }
+    }
+}
+
+/// Replaces a quarantined replica, whose group continues without it, by a fresh one. Its log lists `members`.
+async fn replace_superseded(
+    node: &ControlPlane,
+    log_store: &DynLogStore,
+    transport: &PeerTransport,
+    group: GroupId,
+    listed: Option<&InitialMembers>,
+    members: &StoredMembers,
+) -> io::Result<Identity> {
     tracing::warn!(%group, "the group continues without this replica: a fresh replica replaces it");
     if node.is_peered() {
         let known: Vec<String> = members.members().map(|member| member.peer_address.clone()).collect();
@@ -212,7 +242,7 @@ async fn replace_if_superseded(
         decision::begin_fresh(log_store, fresh.group).await?;
         return Ok(fresh);
     }
-    let known = InitialMembers::in_group(&members, node.id());
+    let known = InitialMembers::in_group(members, node.id());
     let listed = listed.or(known.as_ref()).ok_or_else(|| io::Error::other("the group's members are not known"))?;
     // Remove the replica from the manifest BEFORE its log is dropped: a replica without its log must never be opened
     // again.

@@ -27,7 +27,7 @@ use crate::peer::request::{ANSWER_WITHIN, ask_each};
 use crate::single_shard::conflict::Rival;
 use crate::single_shard::join;
 
-const ASK_EVERY: Duration = Duration::from_secs(2);
+pub(super) const ASK_EVERY: Duration = Duration::from_secs(2);
 /// A round that takes this long shows that the process was paused. REPLICAOF NO ONE waits as long for a master.
 const PAUSED_NS: u64 = 4_000_000_000;
 
@@ -89,7 +89,7 @@ pub(crate) async fn wait_unless_current(
     // Opening the group reports a log that cannot be read.
     let end_ms = shard::newest_entry_time_ms(store, group).await.unwrap_or_default().unwrap_or(0);
     let others = Vec::from_iter(others);
-    let mut known = is_marked(node, group).then(|| "another server".to_owned());
+    let mut known = marked_survivor(node, group);
     loop {
         let survey = Survey::take(transport, group, &others).await;
         known = survey.survivor(|_, at_ms| at_ms >= end_ms).map(|member| member.client_address.clone()).or(known);
@@ -104,11 +104,10 @@ pub(crate) async fn wait_unless_current(
                 "{survivor} has continued the shard without this server, which serves nothing any more. If it has \
                  writes that are missing there, stop it and run `cairn-admin recover --dir DIR --output BACKUP`"
             );
-            mark(node, Some(group))?;
+            mark(node, Some((group, survivor)))?;
         }
         if is_recovered && !store.load(group)?.may_be_truncated {
-            // A node of `initial-members` has no mark. The quarantine holds after a restart too, while the survivor does
-            // not answer.
+            // The quarantine remains even if the mark is cleared.
             store.submit_and_wait(group, LogChange::Quarantine).await?;
         }
         join::offer_vote(node, transport, group, &others).await;
@@ -116,13 +115,21 @@ pub(crate) async fn wait_unless_current(
     }
 }
 
-/// Whether an earlier process has found the group superseded.
-fn is_marked(node: &ControlPlane, group: GroupId) -> bool {
-    node.local.manifest().peering.is_some_and(|peering| peering.abandoned == Some(group))
+/// Names the survivor, if an earlier process has found the group superseded.
+fn marked_survivor(node: &ControlPlane, group: GroupId) -> Option<String> {
+    let manifest = node.local.manifest();
+    match manifest.peering {
+        Some(peering) => (peering.abandoned == Some(group)).then(|| "another server".to_owned()),
+        None => manifest.superseded.filter(|(marked, _)| *marked == group).map(|(_, survivor)| survivor),
+    }
 }
 
-fn mark(node: &ControlPlane, group: Option<GroupId>) -> io::Result<()> {
-    node.local.change_manifest(|manifest| manifest.peering.iter_mut().for_each(|peering| peering.abandoned = group))
+/// Stores the superseded group and the client address of its survivor, or clears that mark.
+fn mark(node: &ControlPlane, superseded: Option<(GroupId, &str)>) -> io::Result<()> {
+    node.local.change_manifest(|manifest| match &mut manifest.peering {
+        Some(peering) => peering.abandoned = superseded.map(|(group, _)| group),
+        None => manifest.superseded = superseded.map(|(group, survivor)| (group, survivor.to_owned())),
+    })
 }
 
 /// Restarts the node if the shard turns out to have continued without it. `end_ms` is the time of the last
@@ -152,7 +159,7 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, group: Group, transport: Peer
         let asked: Vec<&Member> = others().filter(|other| unheard.contains(&other.node) || is_silent(other)).collect();
         let survey = Survey::take(&transport, group.id(), &asked).await;
         if let Some(survivor) = survey.survivor(|member, at_ms| unheard.contains(&member.node) && at_ms >= end_ms) {
-            let marked = mark(&node, Some(group.id()));
+            let marked = mark(&node, Some((group.id(), &survivor.client_address)));
             if survey.is_recovered() {
                 drop(group.quarantine().await);
             }
