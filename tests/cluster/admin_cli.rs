@@ -70,6 +70,24 @@ fn a_cluster_grows_and_shrinks_without_a_failed_request() {
 }
 
 #[test]
+fn a_removed_node_lets_no_client_into_the_cluster() {
+    let nodes = Nodes::create_with(4, 0, &["admin-port FREE-PORT", "proxy-port FREE-PORT"]);
+    let admin = Admin::of(&nodes.list[..1]);
+    admin.await_well();
+    let mut client = Client::connect(nodes.proxy_port(3));
+    assert_eq!(client.run("SET key before"), Value::ok());
+    admin.does(&format!("remove {}", address(nodes.list[3].port)));
+    wait_for("a refusal", || client.run("GET key").text().contains("was removed").then_some(()));
+    for line in ["SET key after", "PUBLISH news x", "ACL SETUSER eve on nopass", "CONFIG SET timeout 5", "FLUSHALL"] {
+        assert!(client.run(line).text().contains("was removed"), "{line}");
+    }
+    Admin::of(&nodes.list[3..]).says("set timeout 5", 1, "was removed");
+    assert_eq!(Client::connect(nodes.proxy_port(0)).run("GET key"), Value::bulk("before"));
+    assert_eq!(nodes.client(3).run("CLUSTER RESET"), Value::ok());
+    assert_eq!(nodes.client(3).run("PUBLISH news x"), Value::Integer(0));
+}
+
+#[test]
 #[ignore = "slow"]
 fn grow_gives_spare_nodes_their_roles_and_ok_to_stop_protects_majorities() {
     let mut nodes = Nodes::launch_with(3, &["admin-port FREE-PORT"]);

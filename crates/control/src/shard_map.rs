@@ -114,6 +114,11 @@ impl ControlPlane {
         self.cluster().is_some_and(|cluster| !cluster.admission.has_joined())
     }
 
+    /// Whether this node knows that its cluster has forgotten it.
+    pub fn is_removed(&self) -> bool {
+        self.cluster().is_some_and(|cluster| cluster.admission.is_removed.load(std::sync::atomic::Ordering::Acquire))
+    }
+
     /// Whether the node's data or a join may still replace its users.
     pub fn has_provisional_users(&self) -> bool {
         !self.is_loaded() || self.cluster().is_some_and(|cluster| !cluster.admission.is_final())

@@ -16,6 +16,8 @@ pub(crate) struct Admission {
     adopted: Mutex<Option<ClusterId>>,
     has_joined: AtomicBool,
     has_other_nodes: AtomicBool,
+    /// The cluster has forgotten the node, which gets no more changes of the users.
+    pub(crate) is_removed: AtomicBool,
 }
 
 impl Admission {

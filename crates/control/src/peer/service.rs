@@ -226,7 +226,7 @@ impl Peers {
             Some(Request::Follow(member)) => join::admit(node, member),
             Some(Request::Join { member }) if chooses_voters(node) => join::admit(node, member),
             Some(Request::Join { member }) => self.join(member),
-            Some(Request::Change(group, payload)) => self.change(group, payload),
+            Some(Request::Change(group, payload)) => self.change(from, group, payload),
             Some(Request::Leads { group, term, node: leader }) => self.record_leader(group, term, leader),
             Some(Request::Failed(report)) => self.record_failed(&report),
             Some(Request::Offsets(group)) => self.offsets(group),
@@ -306,8 +306,14 @@ impl Peers {
         led.map_or(Answer::NotNow, |replica| Answer::Offsets(replica.offsets()))
     }
 
-    fn change(&self, group: GroupId, payload: Bytes) -> Answer {
-        if propose_for_peer(&self.node, group, payload) { Answer::Accepted(None) } else { Answer::NotNow }
+    fn change(&self, from: NodeId, group: GroupId, payload: Bytes) -> Answer {
+        // A removed node checks its clients against outdated users.
+        let is_removed = !from.is_proxy_only() && matches!(self.knows(group, from), Answer::Refused(_));
+        if !is_removed && propose_for_peer(&self.node, group, payload) {
+            Answer::Accepted(None)
+        } else {
+            Answer::NotNow
+        }
     }
 
     fn knows(&self, cluster: GroupId, node: NodeId) -> Answer {

@@ -26,8 +26,8 @@ const LEAVE_WITHIN: Duration = Duration::from_secs(10);
 const AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// How long the groups may take to remove the node's replicas.
 const GONE_WITHIN: Duration = Duration::from_secs(10);
-/// How often a node that does not serve clients yet checks whether its cluster has forgotten it.
-const NOTICE_EVERY: Duration = Duration::from_secs(3);
+/// How often a node that is cut off checks whether its cluster has forgotten it.
+const NOTICE_EVERY: Duration = Duration::from_secs(1);
 
 const NOT_RELEASED: &str = "The cluster does not let the node go: others must take over what it votes and serves first";
 const NOT_GONE: &str = "The cluster has let the node go, but a group still counts on its vote: ask again";
@@ -146,23 +146,38 @@ async fn becomes_forgotten(node: &ControlPlane) {
     }
 }
 
-/// Detects that the cluster forgot this node while it was down. Such a node hears nothing from its cluster, and would
-/// reply -LOADING forever. This task logs a warning and lets the node answer clients with the data that it holds. Like
-/// a partitioned node, it serves no slots.
+/// Detects that the cluster has forgotten this node, which then hears nothing from it. Runs as long as the node does.
 pub(super) async fn notice_forgotten(reconciler: Reconciler) {
-    let node = &reconciler.node;
+    let (node, is_removed) = (&reconciler.node, &reconciler.cluster().admission.is_removed);
     loop {
-        tokio::time::sleep(NOTICE_EVERY).await;
-        let was_forgotten = !node.is_loaded() && is_forgotten(node).await;
-        if node.is_loaded() {
-            return;
+        tokio::time::sleep(node.until_next(NOTICE_EVERY)).await;
+        let resets = reconciler.cluster().reset_count.load(Ordering::Relaxed);
+        if node.is_loaded() && !node.is_cut_off() {
+            // The answer may have come from a deposed leader, which had missed this node's admission.
+            is_removed.store(false, Ordering::Release);
+            continue;
         }
+        if node.is_removed() || !is_forgotten(node).await {
+            continue;
+        }
+        // CLUSTER RESET makes the cluster forget the node too.
+        let _alone = reconciler.cluster().moving.lock().await;
+        if reconciler.cluster().reset_count.load(Ordering::Relaxed) == resets {
+            tracing::warn!("its cluster has forgotten this node: CLUSTER RESET makes it a cluster of one");
+            is_removed.store(true, Ordering::Release);
+            maybe_answer_clients(&reconciler);
+        }
+    }
+}
+
+/// A node that was forgotten while it was down would reply -LOADING forever. It answers with the data that it holds
+/// instead. Like a partitioned node, it serves no slots.
+fn maybe_answer_clients(reconciler: &Reconciler) {
+    let node = &reconciler.node;
+    if !node.is_loaded() {
         let held = node.local.manifest().shards;
         let open = held.iter().find_map(|held| reconciler.cluster().replica(ShardId(held.identity.group.0)));
-        if was_forgotten {
-            tracing::warn!("its cluster has forgotten this node: CLUSTER RESET makes it a cluster of one");
-            open.map_or_else(|| node.answer_clients(), |replica| node.set_home(replica));
-        }
+        open.map_or_else(|| node.answer_clients(), |replica| node.set_home(replica));
     }
 }
 
@@ -211,6 +226,7 @@ async fn leave(reconciler: &Reconciler, &Reset { of, hard, .. }: &Reset) -> std:
     }
     node.quarantine.clear();
     cluster.join_is_stuck.store(false, Ordering::Relaxed);
+    cluster.admission.is_removed.store(false, Ordering::Release);
     cluster.reset_count.fetch_add(1, Ordering::Relaxed);
     *cluster.overlay.lock() = topology::Overlay::default();
     bootstrap(reconciler).await?;

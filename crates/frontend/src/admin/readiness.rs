@@ -79,7 +79,7 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
     let topology = node.control.cluster().and_then(control::Cluster::topology);
     let me = topology::NodeId(node.control.id().0);
     let is_drained = topology.as_ref().is_some_and(|topology| topology.is_draining(me));
-    let is_member = topology.is_none_or(|topology| topology.node(me).is_some());
+    let is_member = !node.control.is_removed() && topology.is_none_or(|topology| topology.node(me).is_some());
     let home = node.control.home();
     if let Some(master) = node.control.superseded_by() {
         return Err(ErrorLine::err(superseded(&master)));

@@ -53,6 +53,8 @@ pub(crate) enum Rejection {
     Loading,
     /// The node has not joined its cluster yet.
     Joining,
+    /// The cluster has forgotten the node, whose users may be outdated.
+    Removed,
     /// A proxy-only node cannot run the command, or not yet. Holds the error.
     ProxyOnly(String),
     /// The replica is quarantined: it loads no data until the other nodes have decided whether it may participate.
@@ -98,6 +100,7 @@ impl fmt::Display for Rejection {
             Self::MonitorUsesKeys => "ERR Replica can't interact with the keyspace",
             Self::Loading => crate::error_reply::LOADING,
             Self::Joining => "CLUSTERDOWN This node has not joined its cluster yet",
+            Self::Removed => "CLUSTERDOWN This node was removed from its cluster: connect to another one",
             Self::Quarantined => {
                 "LOADING this node may have forgotten what it acknowledged, and waits for the others (see INFO raft)"
             }

@@ -6,7 +6,9 @@ use resp::Arguments;
 use shard::exec_abort;
 
 use super::http::{is_http, warn_of_http};
-use super::startup::{master_elsewhere, needs_cluster, wait_for_join, waits_for_modules, waits_for_start};
+use super::startup::{
+    master_elsewhere, needs_cluster, reaches_other_nodes, wait_for_join, waits_for_modules, waits_for_start,
+};
 use crate::client::registry::Client;
 use crate::service::Service;
 use crate::session::auth::login::Login;
@@ -53,6 +55,10 @@ impl Session {
         }
         if is_joining && needs_cluster(&self.node, &self.client, &self.proxy, spec, arguments) {
             return Err(wait_for_join(&self.node, &mut self.routing));
+        }
+        if self.node.control.is_removed() && reaches_other_nodes(&self.node, &self.client, &self.proxy, spec, arguments)
+        {
+            return Err(Rejection::Removed.into());
         }
         if !may_join_shard(&self.login, spec, arguments) {
             self.user_refusal(spec, arguments, exchange.must_wait()).map_or(Ok(()), Err)?;

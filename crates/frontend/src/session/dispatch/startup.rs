@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use commands::{AclCommand, ClusterCommand, Handler, NodeCommand, Spec};
+use commands::{AclCommand, ClusterCommand, Handler, NodeCommand, PubSubCommand, SessionCommand, Spec};
 use raft::Clock;
 use resp::Arguments;
 
@@ -85,6 +85,18 @@ pub(super) fn needs_cluster(
         _ if changes_functions(spec) || spec.is_query() => !client.is_backend(),
         _ => proxy.is_proxy_client() && (is_on_data(spec) || spec.fans_out()),
     }
+}
+
+/// Like [`needs_cluster`], but includes PUBLISH, which works without a cluster too.
+pub(super) fn reaches_other_nodes(
+    node: &Service,
+    client: &Client,
+    proxy: &ProxyState,
+    spec: &Spec,
+    arguments: Arguments<'_>,
+) -> bool {
+    matches!(spec.handler, Handler::Session(SessionCommand::PubSub(PubSubCommand::Publish { is_sharded: false })))
+        || needs_cluster(node, client, proxy, spec, arguments)
 }
 
 /// Holds a command until the node has joined its cluster, and rejects it after `proxy-timeout`.
