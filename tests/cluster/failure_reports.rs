@@ -6,6 +6,7 @@ use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::{Value, wait_for};
 use crate::operations::admin_cli::port_of;
 use crate::operations::metrics::page;
+use crate::sentinel::promotion::wipe;
 
 #[test]
 fn who_is_left_without_a_majority_says_so() {
@@ -39,6 +40,15 @@ fn a_node_that_refuses_all_commands_is_not_ready() {
     wait_for("the reason", || says(&nodes, "cluster-require-full-coverage"));
     assert_eq!(nodes.client(0).run("CONFIG SET cluster-require-full-coverage no"), Value::ok());
     wait_for("readiness", || says(&nodes, "ok"));
+}
+
+#[test]
+fn a_member_that_returns_empty_is_not_ready() {
+    let mut nodes = Nodes::create_with(3, 0, &[&format!("http-port {FREE_PORT}")]);
+    wipe(&mut nodes.list[2]);
+    nodes.list[2].restart();
+    let http_port = port_of(&nodes.list[2], "http-port");
+    wait_for("the reason", || page(http_port, "/readyz").1.contains("has the address of a member").then_some(()));
 }
 
 #[test]

@@ -72,15 +72,17 @@ pub(crate) fn answer(node: &ControlPlane, from: NodeId, survivor: Survivor) -> A
         return Answer::NotNow;
     }
     let is_meant = !seeks_other_host(node, &survivor);
+    let may_join = node.process.member_index.is_some() && is_empty(node);
+    // Keep naming the same node, because the text of a problem must not change while it lasts.
+    let is_named = foreign_survivor(node).is_none_or(|named| named == survivor.client_address);
+    if is_meant && is_named && !may_join && survivor.cluster.is_some() {
+        *node.survivors.foreign.lock() = Some((survivor.clone(), node.clock.monotonic_ns()));
+    }
     if has_slots(node) {
-        // Keep naming the same node, because the text of a problem must not change while it lasts.
-        if is_meant && foreign_survivor(node).is_none_or(|named| named == survivor.client_address) {
-            *node.survivors.foreign.lock() = Some((survivor.client_address, node.clock.monotonic_ns()));
-        }
         let me = node.endpoint();
         return Answer::SecondMaster { address: hostport::join(&me.ip, me.client_port()), serves: true };
     }
-    if is_meant && node.process.member_index.is_some() && is_empty(node) {
+    if is_meant && may_join {
         let mut awaited = node.survivors.awaited.lock();
         if awaited.is_empty() {
             let address = &survivor.client_address;
@@ -137,6 +139,8 @@ pub fn awaited_survivor(node: &ControlPlane) -> Option<String> {
 
 /// The client address of a node of another cluster that has a member at this node's address.
 pub fn foreign_survivor(node: &ControlPlane) -> Option<String> {
-    let (address, heard_ns) = node.survivors.foreign.lock().clone()?;
-    (node.clock.monotonic_ns().saturating_sub(heard_ns) < REPORTED_NS).then_some(address)
+    let (survivor, heard_ns) = node.survivors.foreign.lock().clone()?;
+    let is_recent = node.clock.monotonic_ns().saturating_sub(heard_ns) < REPORTED_NS;
+    // This node may have joined that cluster since.
+    (is_recent && survivor.cluster != node.shared_group()).then_some(survivor.client_address)
 }

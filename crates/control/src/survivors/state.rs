@@ -28,8 +28,8 @@ pub(crate) struct Survivors {
     pub(super) awaited: Mutex<BTreeMap<NodeId, Survivor>>,
     /// Whether the node has been in a cluster with slots. It does not join by itself after CLUSTER RESET.
     pub(super) has_joined: AtomicBool,
-    /// The client address of a node of another cluster, and the monotonic time of its last request.
-    pub(super) foreign: Mutex<Option<(String, u64)>>,
+    /// A node of another cluster, and the monotonic time of its last request.
+    pub(super) foreign: Mutex<Option<(Survivor, u64)>>,
 }
 
 impl Survivors {

@@ -109,6 +109,9 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
         _ if why_no_connections(node).is_some() => "this node accepts no more connections",
         _ if reaches_no_leader(node) => "this node cannot connect to the masters of its shards",
         None if node.control.is_cut_off() => "no other node of the cluster answers",
+        Some((0, _)) if let Some(survivor) = control::foreign_survivor(&node.control) => {
+            &format!("this node is empty, and has the address of a member in the cluster of {survivor}")
+        }
         // Without `initial-members`, the operator forms the cluster from nodes that are ready.
         Some((0, _)) if !node.config.current().initial_members.is_empty() => "the cluster is being formed",
         Some((assigned, unavailable)) if assigned > 0 && unavailable == assigned => {

@@ -68,7 +68,9 @@ pub(super) fn of_other_cluster(node: &Service) -> Option<Problem> {
     let displaced = cluster.displaced_members();
     let (text, advice) = if let Some(survivor) = control::awaited_survivor(&node.control) {
         (format!("is empty, and waits to join {survivor}, which has the data"), advice_while_empty(&survivor))
-    } else if let Some(survivor) = control::foreign_survivor(&node.control) {
+    } else if let Some(survivor) = control::foreign_survivor(&node.control)
+        && cluster.assigned_and_unavailable_slots().is_some_and(|(assigned, _)| assigned > 0)
+    {
         (
             format!("is also a member in the cluster of {survivor}, which has other data"),
             format!(
