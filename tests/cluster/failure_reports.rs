@@ -36,6 +36,10 @@ fn a_node_that_refuses_all_commands_is_not_ready() {
     let says =
         |nodes: &Nodes, text| page(port_of(&nodes.list[0], "http-port"), "/readyz").1.contains(text).then_some(());
     wait_for("readiness", || says(&nodes, "ok"));
+    for (command, expected) in [("DELSLOTS", "a slot has no owner"), ("ADDSLOTS", "ok")] {
+        assert_eq!(nodes.client(0).run(&format!("CLUSTER {command} 0")), Value::ok());
+        wait_for(expected, || says(&nodes, expected));
+    }
     nodes.list[2].kill();
     wait_for("the reason", || says(&nodes, "cluster-require-full-coverage"));
     assert_eq!(nodes.client(0).run("CONFIG SET cluster-require-full-coverage no"), Value::ok());

@@ -27,10 +27,10 @@ pub(super) fn failed_slots(node: &Service) -> usize {
     node.routing_table.routing_snapshot().adapter.as_ref().map_or(0, |adapter| adapter.view().coverage().failed)
 }
 
-/// Whether failed slots make this node refuse all commands on data.
-fn is_cluster_down(node: &Service) -> bool {
+/// Whether one slot without a master makes this node refuse all commands on data.
+fn needs_all_slots(node: &Service) -> bool {
     let settings = node.config.current();
-    settings.cluster_require_full_coverage && !settings.cluster_allow_reads_when_down && failed_slots(node) > 0
+    settings.cluster_require_full_coverage && !settings.cluster_allow_reads_when_down
 }
 
 /// How many slots have a leader and a majority, but a replica on this node that makes no progress.
@@ -120,7 +120,12 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
         Some((assigned, unavailable)) if assigned > 0 && unavailable + stalled_slots(node) >= assigned => {
             "no shard makes progress: `cairn-admin status` names the slow command"
         }
-        _ if is_cluster_down(node) => "a master has failed, so cluster-require-full-coverage stops all commands",
+        Some((assigned, _)) if needs_all_slots(node) && (1..usize::from(SLOT_COUNT)).contains(&assigned) => {
+            "a slot has no owner, so cluster-require-full-coverage stops all commands"
+        }
+        _ if needs_all_slots(node) && failed_slots(node) > 0 => {
+            "a master has failed, so cluster-require-full-coverage stops all commands"
+        }
         _ => return Ok(()),
     };
     Err(ErrorLine::err(why))
