@@ -131,16 +131,20 @@ fn too_few_sentinels(node: &Service) -> Option<usize> {
     let home = node.control.home();
     // No Sentinel connects to a voting Sentinel.
     let is_master = home.leads() && home.group().is_some_and(|group| !group.me().is_vote_only);
-    if !is_master || node.control.cluster().is_some() || node.config.current().sentinel_port != 0 {
+    if !is_master || node.control.cluster().is_some() {
         return None;
     }
     // A dead Sentinel loses its subscription at once. A hung one keeps it, but publishes nothing.
     let subscribed = node.notifier.subscriber_index.subscriber_count(Subscribed::Channel, SENTINEL_HELLO);
     let voters = home.status().voters;
-    // A restart forgets the hello messages, but a voting Sentinel still shows that clients use Sentinels.
-    let of_vote = || voters.values().any(|voter| voter.is_vote_only).then_some(0);
+    let has_vote = voters.values().any(|voter| voter.is_vote_only);
+    if subscribed == 0 && !has_vote && node.config.current().sentinel_port != 0 {
+        // The node's own port has replaced the Sentinels.
+        return None;
+    }
     let (hellos, now_ns) = (&node.replication.sentinel_hellos, node.clock.monotonic_ns());
-    let alive = hellos.alive_count(now_ns).or_else(of_vote)?;
+    // A restart forgets the hello messages, but a voting Sentinel still shows that clients use Sentinels.
+    let alive = hellos.alive_count(now_ns).or_else(|| has_vote.then_some(0))?;
     // A client asks for one name, so Sentinels with another one do not help it.
     let count = hellos.fewest_of_one_name(now_ns).unwrap_or(alive).min(subscribed);
     (count < 2 && voters.len() > 1).then_some(count)
