@@ -323,6 +323,11 @@ fn dead_masters_are_down_also_for_a_cluster_without_its_majority() {
         let down: Vec<String> = masters.iter().filter(is_down).map(|master| master.elements()[5].text()).collect();
         nodes.list[1..].iter().all(|dead| down.contains(&dead.port.to_string())).then_some(())
     });
+    // The third master has lost its majority.
+    for master in crate::harness::Client::connect(port).run("SENTINEL MASTERS").elements() {
+        let name = master.elements()[1].text();
+        promotion::await_reply(port, &format!("SENTINEL GET-MASTER-ADDR-BY-NAME {name}"), "IDONTKNOW");
+    }
 }
 
 #[test]

@@ -59,6 +59,32 @@ fn the_status_reports_the_last_sentinel() {
 }
 
 #[test]
+fn the_status_reports_the_last_sentinel_also_beside_a_sentinel_port() {
+    let trio = Trio::start(&["--sentinel-port", FREE_PORT, "--admin-port", FREE_PORT]);
+    let admin = Admin::of(&trio.nodes);
+    admin.await_well();
+    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\n", trio.nodes[0].port);
+    let sentinel = start(&lines, &["--sentinel"]);
+    admin.await_status(5, "has only one Sentinel");
+    drop(sentinel);
+    admin.await_well();
+}
+
+#[test]
+fn a_sentinel_port_without_a_majority_names_no_master() {
+    let mut trio = Trio::start(&["--sentinel-port", FREE_PORT]);
+    wait_for("three voters", || trio.all_vote().then_some(()));
+    let master = trio.leader();
+    let mut sentinel = sentinel_port_of(&trio.nodes[master]);
+    let mut named = || sentinel.run("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
+    let others = trio.others(master);
+    others.iter().for_each(|node| trio.nodes[*node].kill());
+    wait_for("a refusal", || named().is_error("IDONTKNOW").then_some(()));
+    trio.nodes[others[0]].relaunch();
+    wait_for("a master", || (!named().is_error("")).then_some(()));
+}
+
+#[test]
 #[ignore = "slow"]
 fn the_status_reports_connections_that_could_not_be_opened_again() {
     let _room = Room::take(4);

@@ -103,7 +103,7 @@ pub struct Master {
     pub is_lost: bool,
     /// Whether a failover is in progress.
     pub is_changing: bool,
-    /// Clients do not get the address, because another server may answer there by now.
+    /// Clients do not get the address, because another server may answer there, or be the master, by now.
     pub is_withheld: bool,
     /// The config epoch, which increases whenever another server becomes the master.
     pub epoch: u64,

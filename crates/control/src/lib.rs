@@ -74,7 +74,8 @@ pub use control_plane::{ControlPlane, ControlPlaneOptions};
 pub use failover::profile::Profile;
 pub use failover::promotion::{prepare_promotion, refuse_fenced};
 pub use failover::sentinels::{
-    Votes, can_acknowledge, count_votes, has_answered, node_answers, replace_leader, sentinel_ports, take_leadership,
+    Votes, can_acknowledge, count_votes, has_answered, node_answers, replace_leader, sentinel_ports, serves_as_master,
+    take_leadership,
 };
 pub use failover::successor::choose_successor;
 pub use failover::tls_ports::tls_address;

@@ -31,6 +31,8 @@ const PEER_SENTINEL_DOWN_MS: u64 = 5_000;
 const EMPTY_MASTER_GRACE_MS: u64 = 10_000;
 /// A replica that still follows this long after the Sentinel has lost the master shows that the master runs.
 const LINK_NOTICED_MS: u64 = 3_000;
+/// A master that has been a replica for this long may have a successor that this Sentinel cannot reach.
+const DEPOSED_MS: u64 = 2_000;
 /// A master reports a voter as silent within this time.
 const SILENCE_NOTICED_MS: u64 = 10_000;
 /// For this long after SENTINEL REMOVE, SENTINEL MONITOR finds the replicas of the master. Later, `cairn-admin status`
@@ -107,6 +109,11 @@ impl Server {
             && fields.voter_count + fields.learner_count <= 1
             && fields.replicas.is_empty()
             && !fields.has_left_shard
+    }
+
+    /// Whether this Cairn server has answered as a replica for longer than a planned failover takes.
+    fn is_deposed(&self) -> bool {
+        self.fields.is_cairn && !self.fields.is_master && self.heard_ms.saturating_sub(self.role_since_ms) >= DEPOSED_MS
     }
 
     fn has_keys(&self) -> bool {
@@ -448,25 +455,26 @@ impl ObservedMaster {
             // wait for the server of an old `replicaof` line, or have taken writes since.
             let is_new = master.has_no_peers() && (master.fields.has_first_members || !master.has_keys());
             let may_have_data = |server: &Server| is_new && server.last_info_ms == 0;
-            return self
-                .servers
-                .values()
-                .any(|server| is_untried(server) || is_of_shard(server) || may_have_data(server));
+            let casts_doubt = |server: &Server| is_untried(server) || is_of_shard(server) || may_have_data(server);
+            return master.is_gone || self.servers.values().any(casts_doubt);
         }
         if !master.fields.is_cairn {
             return false;
         }
-        let mut others = self.servers.values().filter(|server| server.fields.run_id != master.fields.run_id);
-        if master.fields.data_id != self.data_id {
-            // A server that waits for the other voters has not shown its data set yet.
-            return others.any(|server| server.fields.data_id == self.data_id || server.fields.is_loading);
+        // A server that has never answered, or waits for the other voters, has not shown its data set yet.
+        let may_have_data = |server: &&Server| {
+            server.fields.data_id == self.data_id || server.last_info_ms == 0 || server.fields.is_loading
+        };
+        let others = self.servers.values().filter(|server| server.fields.run_id != master.fields.run_id);
+        let mut others = others.filter(may_have_data).peekable();
+        if others.peek().is_none() {
+            return false;
         }
-        let mut others = others.filter(|server| server.fields.data_id == self.data_id);
         let testifies = |other: &Server| {
             let is_recent = other.last_info_ms > master.heard_ms + LINK_NOTICED_MS;
             is_recent && !other.is_gone && other.fields.follows
         };
-        master.is_gone && others.clone().any(|other| !other.is_gone) && !others.any(testifies)
+        master.fields.data_id != self.data_id || master.is_gone && !others.any(testifies)
     }
 
     /// Decides which server is the master.
@@ -567,7 +575,7 @@ impl ObservedMaster {
             is_lost: at.is_down,
             at,
             is_changing: false,
-            is_withheld: self.is_unconfirmed(),
+            is_withheld: self.is_unconfirmed() || self.servers.get(&self.master).is_some_and(Server::is_deposed),
             epoch: self.epoch,
             replicas: self.servers.iter().filter(is_replica).map(replica).collect(),
             sentinels: self.others.iter().map(peer_sentinel).collect(),

@@ -153,6 +153,11 @@ pub fn has_answered(control: &ControlPlane, node: NodeId) -> bool {
     control.silent_ms(node).is_some_and(|ms| ms < SILENT_MS)
 }
 
+/// Whether a node has just said that it leads its home shard. It may have lost its majority.
+pub fn serves_as_master(control: &ControlPlane, node: NodeId) -> bool {
+    has_answered(control, node) && control.profile(node).serving_term > 0
+}
+
 /// Outside of a cluster: whether a member is responsive. The leader judges by Raft heartbeats; other nodes judge by
 /// their polls for the member's profile.
 pub fn node_answers(node: &ControlPlane, member: &raft::Member) -> bool {

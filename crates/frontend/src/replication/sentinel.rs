@@ -17,6 +17,8 @@ pub(crate) const SENTINEL_HELLO: &[u8] = b"__sentinel__:hello";
 
 /// The quorum that clients are shown. Raft decides failovers, not Sentinels, so 1 is enough.
 const QUORUM: usize = 1;
+/// After this time without contact to a master or a majority, the other voters may have elected another master.
+const OUT_OF_TOUCH_MS: u64 = 3_000;
 
 impl Service {
     /// Builds the list of masters and their replicas as this node sees them, for Sentinel clients.
@@ -123,13 +125,16 @@ impl Service {
                 }
             };
             let leader = led.node.map(|position| raft::NodeId(view.nodes()[position].id.0));
+            let votes = self.votes(GroupId(led.shard.0), leader);
+            let is_confirmed = |leader| control::serves_as_master(&self.control, leader) && reaches_majority(votes);
             Master {
-                votes: Some(self.votes(GroupId(led.shard.0), leader)),
+                votes: Some(votes),
                 name: led.shard.to_string(),
                 is_lost: at.is_down || !led.can_decide,
                 at,
                 is_changing: false,
-                is_withheld: false,
+                // A node that is cut off does not learn of a failover.
+                is_withheld: self.control.is_cut_off() && leader.is_some_and(|leader| !is_confirmed(leader)),
                 epoch: led.term,
                 replicas,
                 sentinels: sentinels.clone(),
@@ -184,13 +189,15 @@ impl Service {
         let mut replicas: Vec<Replica> = others.map(replica).collect();
         replicas.sort_by(|one, other| (&one.at.host, one.at.port).cmp(&(&other.at.host, other.at.port)));
         let group = home.group().map_or(GroupId(0), raft::Group::id);
+        let votes = self.votes(group, leader.map(|leader| leader.node));
+        let is_in_minority = silent_ms >= OUT_OF_TOUCH_MS || !home.leads() && !reaches_majority(votes);
         Master {
-            votes: Some(self.votes(group, leader.map(|leader| leader.node))),
+            votes: Some(votes),
             name: self.config.current().sentinel_master_name.clone(),
             is_lost: is_down,
             at: master,
             is_changing: false,
-            is_withheld: self.control.superseded_by().is_some(),
+            is_withheld: self.control.superseded_by().is_some() || is_in_minority,
             epoch: status.term,
             replicas,
             sentinels: self.peer_sentinels(),
@@ -210,4 +217,9 @@ impl Service {
             ..Instance::default()
         }
     }
+}
+
+/// Whether the master and the other voters that answer this node are a majority.
+fn reaches_majority(votes: Votes) -> bool {
+    (1 + votes.remaining) * 2 > votes.total
 }

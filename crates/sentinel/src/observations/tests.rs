@@ -205,6 +205,38 @@ fn clients_get_no_address_at_which_an_empty_server_may_answer() {
 }
 
 #[test]
+fn clients_get_no_address_while_all_servers_are_down() {
+    let (mut running, _) = pair("data");
+    let mut restarted = Observations::new("f".repeat(40), vec![running.configured(NAME).unwrap()], 1000);
+    for observations in [&mut running, &mut restarted] {
+        [1, 2].into_iter().for_each(|port| observations.record_broken_link(NAME, &at(port), 1200));
+        assert!(observations.watched(1200).masters[0].is_withheld);
+    }
+}
+
+#[test]
+fn a_replica_that_has_never_answered_may_have_the_data_of_a_wiped_master() {
+    let mut observations = observations();
+    observations.receive(NAME, &at(1), true, Some(&format!("run_id:1\r\n{}", info(true, "data", 3, 2))), 1100);
+    observations.record_broken_link(NAME, &at(2), 1100);
+    assert!(!observations.watched(1100).masters[0].is_withheld);
+    let empty = "run_id:3\r\nserver_name:cairn\r\nrole:master\r\nmaster_replid:other\r\nraft_voters:1\r\n";
+    observations.receive(NAME, &at(1), true, Some(empty), 1200);
+    assert!(observations.watched(1200).masters[0].is_withheld);
+}
+
+#[test]
+fn a_master_that_stays_a_replica_is_not_named() {
+    let (mut observations, report) = pair("data");
+    observations.record_broken_link(NAME, &at(2), 1200);
+    let named = [(false, 1200), (false, 1200 + DEPOSED_MS), (true, 9000)].map(|(is_master, now_ms)| {
+        report(&mut observations, 1, is_master, "data", now_ms);
+        !observations.watched(now_ms).masters[0].is_withheld
+    });
+    assert_eq!(named, [true, false, true]);
+}
+
+#[test]
 fn the_survivor_of_a_recovery_stays_the_master() {
     let former = raft::GroupId(u128::MAX);
     let [old, new] = [former, former.successor(7)].map(|group| format!("{:032x}00000000", group.0));
