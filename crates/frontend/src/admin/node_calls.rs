@@ -1,6 +1,7 @@
 //! The calls that ask individual nodes to do something: restart, recover, run a job, or change a setting.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use admin_api::{CancelRequest, Cluster, ImportRequest, Node, NodeRequest, Outcome, Question, SetRequest};
 use commands::Subscribed;
@@ -139,9 +140,8 @@ pub(crate) async fn set(node: &Service, request: SetRequest) -> CallResult {
         let check = Question::Set(SetRequest { dry_run: true, ..request.clone() });
         request_node::<()>(node, shown, &check).await?;
     }
-    for (count, shown) in nodes.iter().enumerate() {
-        let done = request_unless_dry_run(node, shown, Question::Set(request.clone()), request.dry_run).await;
-        done.map_err(|why| {
+    for (count, shown) in nodes.iter().enumerate().filter(|_| !request.dry_run) {
+        set_on(node, shown, &request).await.map_err(|why| {
             why.reworded(|why| {
                 format!("{}. {count} nodes have the new value: repeat the call", why.trim_end_matches('.'))
             })
@@ -165,6 +165,17 @@ pub(crate) async fn set(node: &Service, request: SetRequest) -> CallResult {
         }
         _ => Outcome { skipped_nodes: silent, ..step(done) },
     })
+}
+
+/// Sets a directive on one node. Tries twice, because `tls-cluster yes` closes the links that carry the request.
+async fn set_on(node: &Service, to: &Node, request: &SetRequest) -> CallResult<()> {
+    const RECONNECTED_WITHIN: Duration = Duration::from_secs(1);
+    let question = Question::Set(request.clone());
+    if request_node::<()>(node, to, &question).await.is_ok() {
+        return Ok(());
+    }
+    tokio::time::sleep(RECONNECTED_WITHIN).await;
+    request_node(node, to, &question).await
 }
 
 /// Makes the nodes pass a value on to those that return. Returns false if the directive cannot be shared, or if the
