@@ -130,12 +130,14 @@ fn a_server_that_returns_empty_without_its_initial_members_is_superseded() {
     let flags = format!("--sentinel-port {sentinel_port} --admin-port {}", free_port());
     let arguments = flags.split(' ').map(str::to_owned).collect();
     let empty = Server::launch(CAIRN, trio.nodes[master].port, Directory::new(), arguments);
+    let mut early = wait_for("its port", || Client::try_connect(wire::local(empty.port), TIMEOUT).ok());
     await_reply(empty.port, "GET key", "MASTERDOWN");
     await_reply(empty.port, "INFO replication", "cairn_superseded_master:1");
     assert_eq!(empty.info("role"), "slave", "a load balancer sends it no clients");
     await_reply(sentinel_port, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "IDONTKNOW");
     let (code, output, errors) = Admin::of([&empty]).run("check");
     assert!(code != 0 && errors.contains("this server has other data"), "{output}{errors}");
+    assert_eq!(early.until_closed().expect("the server closes it"), b"", "its client must ask a Sentinel again");
 }
 
 #[test]

@@ -71,15 +71,16 @@ fn the_status_reports_the_last_sentinel_also_beside_a_sentinel_port() {
 }
 
 #[test]
-fn a_sentinel_port_without_a_majority_names_no_master() {
+fn a_master_without_a_majority_sends_its_clients_to_another_sentinel() {
     let mut trio = Trio::start(&["--sentinel-port", FREE_PORT]);
     wait_for("three voters", || trio.all_vote().then_some(()));
     let master = trio.leader();
     let mut sentinel = sentinel_port_of(&trio.nodes[master]);
     let mut named = || sentinel.run("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
-    let others = trio.others(master);
+    let (others, mut client) = (trio.others(master), trio.nodes[master].client());
     others.iter().for_each(|node| trio.nodes[*node].kill());
-    wait_for("a refusal", || named().is_error("IDONTKNOW").then_some(()));
+    assert_eq!(client.until_closed().expect("the server closes it"), b"");
+    assert!(named().is_error("IDONTKNOW"));
     trio.nodes[others[0]].relaunch();
     wait_for("a master", || (!named().is_error("")).then_some(()));
 }

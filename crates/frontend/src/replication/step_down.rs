@@ -2,7 +2,8 @@
 //!
 //! Redis Sentinel sends `CLIENT KILL TYPE normal` and `CLIENT KILL TYPE pubsub` to a demoted master. Clients rely on
 //! that, because they ask a Sentinel only when they connect. A Cairn node disconnects its clients itself, and each
-//! connection first writes the replies to the commands that it has read.
+//! connection first writes the replies to the commands that it has read. So does a master that is *stranded*: it serves
+//! no writes and learns of no successor, because it is superseded or cut off from its majority.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +19,8 @@ use crate::service::Service;
 /// The delay before the clients are disconnected, so that the Sentinels can learn of the new master. A client that
 /// reconnected earlier would be sent here again.
 const SENTINELS_KNOW_AFTER: Duration = Duration::from_millis(300);
+/// The same delay for a stranded master. By then the other nodes have elected a master, or name none.
+const STRANDED_NS: u64 = 3_000_000_000;
 /// How often the role is checked while the state of the group does not change.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
@@ -29,6 +32,7 @@ pub(crate) async fn watch(node: Arc<Service>) {
     // Remember which shard this node last led. An empty node that joins another shard of a cluster has not stepped
     // down.
     let mut led = None;
+    let mut stranded = Stranded::No;
     loop {
         let home = node.control.home();
         let mut status = home.watch_status();
@@ -42,15 +46,45 @@ pub(crate) async fn watch(node: Arc<Service>) {
                 if home.leads() {
                     continue;
                 }
-                tracing::info!(
-                    "another server is the master: disconnecting clients, so that they ask a Sentinel again"
-                );
-                node.replication.step_downs.record();
-                node.shutdown.wake_io_threads();
+                disconnect(&node, "another server is the master");
             }
+        }
+        let is_stranded =
+            node.control.superseded_by().is_some() || led.is_some() && led == group && !home.is_in_touch();
+        if stranded.is_due(is_stranded, node.clock.monotonic_ns()) && disconnects_clients(&node) {
+            disconnect(&node, "another server may be the master");
         }
         drop(tokio::time::timeout(CHECK_EVERY, status.changed()).await);
     }
+}
+
+/// Whether this master is stranded.
+enum Stranded {
+    No,
+    /// Since this time of the monotonic clock.
+    Since(u64),
+    /// Its clients were disconnected. Those that connect now know what they do.
+    Handled,
+}
+
+impl Stranded {
+    /// Records the present state. Returns true once, when the master has been stranded for [`STRANDED_NS`].
+    const fn is_due(&mut self, is_stranded: bool, now_ns: u64) -> bool {
+        let is_due = is_stranded && matches!(*self, Self::Since(since_ns) if now_ns - since_ns >= STRANDED_NS);
+        match *self {
+            _ if !is_stranded => *self = Self::No,
+            _ if is_due => *self = Self::Handled,
+            Self::No => *self = Self::Since(now_ns),
+            Self::Since(_) | Self::Handled => (),
+        }
+        is_due
+    }
+}
+
+fn disconnect(node: &Service, why: &str) {
+    tracing::info!("{why}: disconnecting clients, so that they ask a Sentinel again");
+    node.replication.step_downs.record();
+    node.shutdown.wake_io_threads();
 }
 
 /// Whether this node follows another server that clients see as the master. A vote-only leader does not count, because
