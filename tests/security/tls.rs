@@ -3,6 +3,7 @@
 
 mod authorities;
 mod defaults;
+mod next_start;
 mod sentinel;
 
 use std::fs;

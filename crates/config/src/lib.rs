@@ -271,6 +271,11 @@ impl Config {
         Arc::clone(&self.shared.current.read())
     }
 
+    /// The settings with which the process was started.
+    pub fn initial(&self) -> &Settings {
+        &self.shared.initial
+    }
+
     /// A number that increases with every change. Reading it is one atomic load. Settings that are read afterwards are
     /// at least as new.
     pub fn version(&self) -> u64 {

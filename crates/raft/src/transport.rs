@@ -138,6 +138,8 @@ pub struct PeerLink {
     /// Incoming: whether the other node has connected with a former secret. The connections of proxy-only nodes are
     /// listed only in that case. Outgoing: whether the other node accepts only a former secret.
     pub has_old_secret: bool,
+    /// Outgoing: whether the connection uses TLS, which it does only if one side refuses plaintext.
+    pub needs_encryption: bool,
 }
 
 /// The traffic that this node has sent to all peers, or received from them, since it started.

@@ -83,7 +83,7 @@ pub(crate) async fn drive(link: Arc<Link>, context: Arc<Context>) {
         let Some(attempt) = link.run_with_sweeps(attempt).await else { break };
         let failure = match attempt.unwrap_or_else(|_| Err(Failure::passing("no answer within the connect deadline"))) {
             Ok(connected) => {
-                link.connected(connected.node, (context.config.wall_ms)());
+                link.connected(connected.node, connected.is_encrypted, (context.config.wall_ms)());
                 let since = Instant::now();
                 let forbidden = context.config.access.forbids(connected.is_encrypted);
                 let reading = async {

@@ -89,6 +89,7 @@ struct LinkState {
     is_irreplaceable: bool,
     /// See [`PeerLink::has_old_secret`].
     has_old_secret: bool,
+    is_encrypted: bool,
 }
 
 enum Phase {
@@ -133,6 +134,7 @@ impl Link {
             connected_to: None,
             is_irreplaceable: false,
             has_old_secret: false,
+            is_encrypted: false,
         };
         Self {
             to,
@@ -201,9 +203,10 @@ impl Link {
     }
 
     /// Records that the link has connected to the peer `node` at `now_ms`. The link accepts requests again.
-    pub(crate) fn connected(&self, node: NodeId, now_ms: u64) {
+    pub(crate) fn connected(&self, node: NodeId, is_encrypted: bool, now_ms: u64) {
         let mut state = self.state.lock();
         state.connected_to = Some((node, now_ms));
+        state.is_encrypted = is_encrypted;
         state.is_irreplaceable = false;
         state.has_old_secret = false;
         if matches!(state.phase, Phase::Down(_)) {
@@ -267,6 +270,7 @@ impl Link {
             queued_bytes: state.queued_bytes as u64,
             is_irreplaceable: state.is_irreplaceable,
             has_old_secret: state.has_old_secret,
+            needs_encryption: state.is_encrypted,
         })
     }
 

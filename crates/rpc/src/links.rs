@@ -167,6 +167,7 @@ impl Transport for PeerLinks {
             queued_bytes: 0,
             is_irreplaceable: false,
             has_old_secret: Some(peer.secret) != secret,
+            needs_encryption: false,
         };
         all.extend(admitted.values().map(incoming).filter(|link| !link.node.is_proxy_only() || link.has_old_secret));
         Some(all)

@@ -21,8 +21,13 @@ pub(crate) fn check(config: &Config) -> io::Result<Settings> {
 fn validate(config: &Config, next: Option<Settings>) -> anyhow::Result<Settings> {
     let mut next = match next {
         Some(next) => compare(config, &next).map(|()| next)?,
+        // Without a file, nothing can save a CONFIG SET.
+        None if config.file().is_none() => {
+            Settings { tls: config.initial().tls.clone(), ..Settings::clone(&config.current()) }
+        }
         None => Settings::clone(&config.current()),
     };
+    tls::check_trust(&config.current(), &next)?;
     check_outputs(&next)?;
     files::make_absolute(&mut next)?;
     Ok(next)

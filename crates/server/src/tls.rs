@@ -19,7 +19,7 @@ use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
-use anyhow::anyhow;
+use anyhow::{anyhow, ensure};
 use node::config::{self, Config, Settings};
 use raft::Clock as _;
 use rustls::pki_types::ServerName;
@@ -391,6 +391,19 @@ pub(crate) fn check_files(settings: &Settings) -> anyhow::Result<Vec<String>> {
         },
         _ => Ok(Vec::new()),
     }
+}
+
+/// Fails if peers with the certificates that this process uses now could not connect to a process with `next`.
+pub(crate) fn check_trust(now: &Settings, next: &Settings) -> anyhow::Result<()> {
+    let present = OF_PROCESS.get().filter(|_| now.encrypts_peers() && next.tls != now.tls).and_then(Tls::material);
+    // If this node refuses its own certificate, that says nothing about its peers.
+    if let Some(present) = present.filter(|present| present.accepts(present))
+        && let Ok(Some(next)) = load(next)
+    {
+        ensure!(present.accepts(&next), "the CAs that the nodes trust now refuse the certificate of its tls-cert-file");
+        ensure!(next.accepts(&present), "the CAs that it would trust refuse the certificates that the nodes use now");
+    }
+    Ok(())
 }
 
 /// Fails if a start needs a certificate, and clients or peers would refuse it for its dates.

@@ -130,7 +130,7 @@ async fn a_failed_attempt_refuses_until_one_succeeds() {
     assert_eq!(outcome(&mut queued), refused);
     let at_once = link.request(Pieces::default(), SOON);
     assert_matches!(at_once, Err(RequestRejected::Unreachable(why)) if why == "connection refused");
-    link.connected(NodeId([2; 20]), 0);
+    link.connected(NodeId([2; 20]), false, 0);
     assert!(link.request(Pieces::default(), SOON).is_ok());
 }
 

@@ -206,6 +206,11 @@ impl TlsMaterial {
         })
     }
 
+    /// Whether a node with this material would accept a peer with the certificate of `other`.
+    pub(super) fn accepts(&self, other: &Self) -> bool {
+        Verifier::new(&self.roots, Peer::Node).accepts(&other.credentials.identity, unix_now().as_secs())
+    }
+
     /// Fails if the node's certificate has expired or is not valid yet.
     pub(super) fn check_dates(&self, settings: &Settings, now: i64) -> Result<(), Refusal> {
         let Certificate { not_before, not_after, .. } = self.own;

@@ -39,7 +39,9 @@ impl NextStart {
             let text = format!("the files were edited, so the next start changes {}", edits.join(", "));
             warning(first, text, "check that clients can work with the change and restart, or undo the edit")
         });
-        Self { is_harmful: problem.is_some(), problem: problem.or_else(|| of_unsaved_secret(node)), warning }
+        let is_harmful = problem.is_some();
+        let problem = problem.or_else(|| of_unsaved_secret(node)).or_else(|| of_peer_tls(node, &next));
+        Self { problem, is_harmful, warning }
     }
 }
 
@@ -53,6 +55,33 @@ fn of_unsaved_secret(node: &Service) -> Option<Problem> {
         // That restart may be the remedy.
         Problem { allows_restart: true, ..problem("member", text, advice) }
     })
+}
+
+/// Reports a next start that would not agree with the other nodes on TLS.
+fn of_peer_tls(node: &Service, next: &Settings) -> Option<Problem> {
+    let has_certificate = |Settings { tls, .. }: &Settings| {
+        !(tls.cert_file.is_empty()
+            || tls.key_file.is_empty()
+            || tls.ca_cert_file.is_empty() && tls.ca_cert_dir.is_empty())
+    };
+    let (text, advice) = if !has_certificate(next) && node.control.links().iter().any(|link| link.needs_encryption) {
+        (
+            "would restart without the certificate that its links to the other nodes need",
+            "send it CONFIG REWRITE, or add the tls- directives where its configuration comes from and restart it",
+        )
+    } else if next.encrypts_peers()
+        && !has_certificate(&node.config.current())
+        && !node.control.other_nodes().is_empty()
+    {
+        (
+            "would restart with TLS between nodes, which the other nodes may lack",
+            "load the certificates on all nodes with CONFIG SET first, or undo the edit",
+        )
+    } else {
+        return None;
+    };
+    // That restart may be the remedy.
+    Some(Problem { allows_restart: true, ..problem("member", text.to_owned(), advice) })
 }
 
 /// The error has the cause and the advice.
