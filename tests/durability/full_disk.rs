@@ -9,10 +9,12 @@ use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use rustix::process::Signal;
 
 use crate::harness::namespace::Namespace;
+use crate::harness::nodes::Nodes;
 use crate::harness::server::{CAIRN, Process, answers, command, free_port, info};
 use crate::harness::wire::encode;
 use crate::harness::{Client, Directory, Value, outside_program, wait_for};
@@ -449,6 +451,29 @@ fn a_node_with_a_full_disk_can_change_its_list_of_replicas() {
         wait_for("a new id", || Some(client.run("CLUSTER MYID")).filter(|id| !id.is_error("") && *id != before));
     }
     server.assert_runs();
+}
+
+#[test]
+#[ignore = "needs namespaces"]
+fn a_master_that_restarts_on_a_full_disk_does_not_take_its_shard_back() {
+    let Some(mut server) = OnSmallDisk::start_as_or_skip(DISK_MIB, &["--cluster-enabled", "yes"]) else { return };
+    let (others, mut client) = (Nodes::launch(2), server.client());
+    assert_eq!(client.run("CLUSTER ADDSLOTSRANGE 0 16383"), Value::ok());
+    for other in &others.list {
+        assert_eq!(client.run(&format!("CLUSTER MEET 127.0.0.1 {}", other.port)), Value::ok());
+    }
+    wait_for("three voters", || (info(&mut client, "raft_voters") == "3").then_some(()));
+    server.fill(0);
+    let takes_writes = |at: &usize| others.ask(*at, "SET key value") == Some(Value::ok());
+    let mut successor = others.client(wait_for("another master", || (0..2).find(takes_writes)));
+    server.restart();
+    // A hidden leader offers the shard to its home every two seconds.
+    for _ in 0..50 {
+        assert_eq!(successor.run("SET key value"), Value::ok());
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    server.empty();
+    wait_for("its shard", || (server.client().run("SET key value") == Value::ok()).then_some(()));
 }
 
 #[test]

@@ -40,7 +40,7 @@ async fn seal<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, group: raft::
     let (mut ticked, mut last_health_check) = (Instant::now(), Instant::now());
     let mut proposed_at_ns = 0;
     let mut stall_log = stall_log::StallLog::default();
-    let mut disk_faults = disk::FaultHandler::default();
+    let mut disk_faults = disk::FaultHandler::start(&*node, &replica, &group);
     let mut evaluation: Option<Evaluation> = None;
     let mut next_tick = pin!(tokio::time::sleep_until(ticked + HEALTH_CHECK_INTERVAL));
     loop {

@@ -61,11 +61,22 @@ pub(super) fn handle_low_space<H: ReplicaHost>(node: &Arc<H>, replica: &Arc<Repl
 #[derive(Default)]
 pub(super) struct FaultHandler {
     fault: Option<DiskFault>,
+    /// Whether a check has found the replica able to serve. Otherwise it may have handed over before its restart.
+    was_fit: bool,
     is_damaged: bool,
     failed_accept_count: u32,
 }
 
 impl FaultHandler {
+    /// Keeps the leadership away from a replica that starts on a full disk, until the first check.
+    pub(super) fn start(node: &impl ReplicaHost, replica: &Replica, group: &Group) -> Self {
+        measure(node, &replica.shard, group);
+        if !replica.can_serve() {
+            group.decline_leadership(true);
+        }
+        Self::default()
+    }
+
     /// Logs what has changed, and keeps the leadership away from a replica that cannot serve or is fenced.
     /// Called every second.
     pub(super) fn check<H: ReplicaHost>(&mut self, node: &Arc<H>, replica: &Arc<Replica>, group: &Group) {
@@ -102,11 +113,12 @@ impl FaultHandler {
         self.hand_over(node, replica, group);
     }
 
-    fn hand_over<H: ReplicaHost>(&self, node: &Arc<H>, replica: &Arc<Replica>, group: &Group) {
+    fn hand_over<H: ReplicaHost>(&mut self, node: &Arc<H>, replica: &Arc<Replica>, group: &Group) {
         let has_handed_over = &replica.shard.health.has_handed_over;
         let is_fenced = replica.shard.checks.is_fenced();
         group.withhold_snapshot(replica.has_doubtful_data());
         if replica.can_serve() {
+            self.was_fit = true;
             has_handed_over.store(false, Ordering::Relaxed);
             return group.decline_leadership(is_fenced);
         }
@@ -123,7 +135,7 @@ impl FaultHandler {
         // So such a replica declines only after it has found a better one, and never an offer of a leader that serves nobody.
         let is_served = || status.leader.as_ref().is_none_or(|leader| node.may_serve(group.id(), leader));
         let cannot_append = is_full || self.fault == Some(DiskFault::Stalled);
-        let is_replaced = self.fault.is_some() || has_handed_over.load(Ordering::Relaxed);
+        let is_replaced = self.fault.is_some() || !self.was_fit || has_handed_over.load(Ordering::Relaxed);
         group.decline_leadership(is_fenced || cannot_append || is_replaced && is_served());
         if transfers {
             let (node, replica) = (Arc::clone(node), Arc::clone(replica));
