@@ -2,8 +2,10 @@
 //!
 //! Redis Sentinel sends `CLIENT KILL TYPE normal` and `CLIENT KILL TYPE pubsub` to a demoted master. Clients rely on
 //! that, because they ask a Sentinel only when they connect. A Cairn node disconnects its clients itself, and each
-//! connection first writes the replies to the commands that it has read. So does a master that is *stranded*: it serves
-//! no writes and learns of no successor, because it is superseded or cut off from its majority.
+//! connection first writes the replies to the commands that it has read.
+//!
+//! A *stranded* master disconnects its clients too. It serves no writes and learns of no successor, because it is
+//! superseded or cut off from its majority.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,7 +65,7 @@ enum Stranded {
     No,
     /// Since this time of the monotonic clock.
     Since(u64),
-    /// Its clients were disconnected. Those that connect now know what they do.
+    /// Its clients were disconnected. Later ones stay, because no Sentinel has sent them.
     Handled,
 }
 
