@@ -16,6 +16,7 @@ mod jobs;
 mod local;
 mod log;
 mod meter;
+mod minority;
 mod modules;
 mod progress;
 mod recover;
@@ -181,6 +182,7 @@ impl Operator {
         match query {
             Query::Status => {
                 let cluster = cluster().await?;
+                let cluster = self.find_majority(&cluster).await?.unwrap_or(cluster);
                 self.print(&cluster, show::status);
                 return Ok(cluster.problems.first().map_or(0, |worst| if worst.is_outage { OUTAGE } else { AT_RISK }));
             }

@@ -1,4 +1,4 @@
-//! The link between two nodes of a cluster is broken in both directions, and all other links work.
+//! Links between the nodes of a cluster are broken in both directions, while clients reach all nodes.
 
 use crate::harness::namespace::Namespace;
 use crate::harness::room::Room;
@@ -60,6 +60,24 @@ impl Scene {
             self.network.run(&format!("ip rule {verb} pref 10 from {from} to {to} ipproto tcp dport 17000 blackhole"));
         }
     }
+}
+
+#[test]
+#[ignore = "needs namespaces"]
+fn a_node_that_is_cut_off_is_not_recovered_while_another_host_has_the_majority() {
+    let scene = Scene::start();
+    (1..3).for_each(|other| scene.change_rules("add", 0, other));
+    wait_for("a minority", || scene.status(0).contains("lost its majority").then_some(()));
+    wait_for("a majority", || scene.status(1).starts_with("AT RISK").then_some(()));
+    let admin = |line: &str| {
+        let hosts = HOSTS.map(|host| format!("{host}:7100")).join(",");
+        let mut call = scene.network.command(env!("CARGO_BIN_EXE_cairn-admin"));
+        let output = call.args(["--host", &hosts]).args(line.split(' ')).output().expect("it is built");
+        (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    let (code, errors) = admin("recover --force");
+    assert!(code == Some(1) && errors.contains("127.0.1.1:7000 is only cut off"), "{code:?} {errors}");
+    wait_for("the status of the majority", || (admin("status").0 == Some(5)).then_some(()));
 }
 
 #[test]

@@ -16,6 +16,13 @@ impl Operator {
     /// Outside of a cluster the survivor restarts, and only then fences the servers that were given up. So the command
     /// waits for that, if it has asked the survivor.
     pub(super) async fn recover(&mut self, request: NodeRequest) -> CliResult<u8> {
+        let cluster = self.cluster().await?;
+        if let Some(majority) = self.find_majority(&cluster).await? {
+            return Err(Status::failed_precondition(format!(
+                "{} is only cut off: {} runs with a majority, whose writes a recovery would lose. Repair the network",
+                cluster.answered_by, majority.answered_by
+            )));
+        }
         let force = request.force || !request.dry_run && confirm_recovery(&mut self.client, &request).await?;
         let waits = !request.dry_run && !self.options.no_wait && is_survivor_asked(&self.cluster().await?, &request);
         let outcome = self.client.recover(NodeRequest { force, ..request }).await?.into_inner();
