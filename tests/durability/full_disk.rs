@@ -494,6 +494,22 @@ fn the_room_of_the_log_is_reserved_again_when_sled_has_shortened_its_file() {
 
 #[test]
 #[ignore = "needs namespaces"]
+fn a_sign_of_damage_is_a_problem_while_the_disk_has_no_space_to_verify_it() {
+    let admin_port = free_port();
+    let Some(server) = OnSmallDisk::start_as_or_skip(DISK_MIB, &["--admin-port", &admin_port.to_string()]) else {
+        return;
+    };
+    let admin = Admin::at(admin_port);
+    admin.says("check", 0, "equal and readable");
+    let mut file = fs::OpenOptions::new().write(true).open(server.disk.join("raft/db")).expect("sled's file");
+    // The hole takes no space, but a copy is expected to.
+    file.set_len(DISK_MIB << 20).and_then(|()| file.write_all(&[0xa5; 100])).expect("it is writable");
+    admin.await_status(5, "no copy can verify that");
+    assert_eq!(server.client().run("SET key value"), Value::ok());
+}
+
+#[test]
+#[ignore = "needs namespaces"]
 fn a_disk_without_inodes_is_a_problem() {
     if !Namespace::may_mount_or_skip() {
         return;

@@ -50,6 +50,8 @@ pub(crate) struct DiskHealth {
     probe_times: Mutex<[Duration; 3]>,
     /// What the last trial of sled's file has found.
     pub(crate) sled_damage: Mutex<Option<String>>,
+    /// Why sled's file is still unverified after a sign of damage.
+    pub(crate) sled_doubt: Mutex<Option<String>>,
 }
 
 /// The syncs of the journal, which may hang although the watchdog's own sync does not.
@@ -99,7 +101,8 @@ impl DiskHealth {
             || stall_ended.is_some_and(|at| now() - at < STALL_REMEMBERED)
             || !waits_for_space && exceeds(&self.round_began, ROUND_STALLED_AFTER);
         let damage = || self.sled_damage.lock().clone().map(DiskFault::Damaged);
-        self.found.lock().clone().or_else(damage).or_else(|| is_stalled.then_some(DiskFault::Stalled))
+        let doubt = || self.sled_doubt.lock().clone().map(DiskFault::Unwritable);
+        self.found.lock().clone().or_else(damage).or_else(|| is_stalled.then_some(DiskFault::Stalled)).or_else(doubt)
     }
 
     /// Records a file that is no longer in its place, ahead of the watchdog's next check.

@@ -19,6 +19,9 @@ use crate::queue::Work;
 use crate::writer::Shared;
 use crate::{Error, snapshot};
 
+/// A trial that a sign of damage has called for in vain is repeated once in so many checks.
+const RETRY_AFTER_CHECKS: u32 = 15;
+
 /// sled's file is taken for emptied if it has only zeros up to here.
 const SLED_HEAD_BYTES: u64 = 512;
 /// A segment of sled begins with an inverted CRC32 of the rest of its header.
@@ -33,6 +36,8 @@ pub(super) struct FileWatch {
     sled: Option<SledSigns>,
     /// The previous check saw another program write sled's files. It may not have finished, so verify them once more.
     was_sled_touched: bool,
+    /// For how many checks a sign of damage has been waiting for its trial.
+    doubt_count: u32,
 }
 
 /// What shows a foreign write to sled's files. The length of `db` changes too quickly, so truncation.rs watches it.
@@ -75,6 +80,7 @@ impl FileWatch {
             segments: BTreeMap::new(),
             sled: SledSigns::read(dir),
             was_sled_touched: false,
+            doubt_count: 0,
         }
     }
 
@@ -104,7 +110,8 @@ impl FileWatch {
         // A change of the owner or the permissions also sets the ctime, so that alone is no sign of damage.
         let is_touched =
             is_suspect || signs.is_some_and(|(now, before)| now.settings_changed != before.settings_changed);
-        if is_touched || self.was_sled_touched {
+        self.doubt_count = if verifier.has_doubt() { (self.doubt_count + 1) % RETRY_AFTER_CHECKS } else { 0 };
+        if is_touched || self.was_sled_touched || self.doubt_count == RETRY_AFTER_CHECKS - 1 {
             let _stopping = shared.queue.push(Work::Refresh);
             verifier.request(Box::new(warn_if_unverified));
         }

@@ -38,6 +38,11 @@ impl SledVerifier {
         self.is_suspect.store(true, Ordering::Relaxed);
     }
 
+    /// Whether no trial has been possible since a sign of damage.
+    pub(super) fn has_doubt(&self) -> bool {
+        self.shared.health.sled_doubt.lock().is_some()
+    }
+
     /// Calls `done` with the result of a trial that begins after this call.
     pub(super) fn request(self: &Arc<Self>, done: OnIndexVerdict) {
         let mut waiters = self.waiters.lock();
@@ -63,13 +68,20 @@ impl SledVerifier {
             let Some(batch) = waiters.take().filter(|batch| !batch.is_empty()) else { return };
             *waiters = Some(Vec::new());
             drop(waiters);
-            let verdict = self.verify().unwrap_or_else(|error| IndexVerdict::Failed(error.to_string()));
+            let is_suspect = self.is_suspect.swap(false, Ordering::Relaxed) || self.has_doubt();
+            let verdict = self.verify(is_suspect).unwrap_or_else(|error| IndexVerdict::Failed(error.to_string()));
+            *self.shared.health.sled_doubt.lock() = match &verdict {
+                IndexVerdict::Skipped(why) | IndexVerdict::Failed(why) if is_suspect => {
+                    Some(format!("another program may have changed raft/db, and no copy can verify that: {why}"))
+                }
+                _ => None,
+            };
             batch.into_iter().for_each(|done| done(verdict.clone()));
         }
     }
 
     /// Runs a trial, and records its result.
-    fn verify(&self) -> io::Result<IndexVerdict> {
+    fn verify(&self, is_suspect: bool) -> io::Result<IndexVerdict> {
         // The watchdog's last result may be some seconds old.
         if let Some(path) = self.shared.watchdog.get().and_then(Watchdog::moved_file) {
             self.shared.health.record_moved(&path);
@@ -80,7 +92,7 @@ impl SledVerifier {
         }
         let path = self.raft.join("db");
         let bytes = std::fs::metadata(&path)?.len();
-        if !self.is_suspect.swap(false, Ordering::Relaxed) && bytes > trial::FILE_BYTES_MAX {
+        if !is_suspect && bytes > trial::FILE_BYTES_MAX {
             let why = format!("the file has more than {} MB", trial::FILE_BYTES_MAX >> 20);
             return Ok(IndexVerdict::Skipped(why));
         }
