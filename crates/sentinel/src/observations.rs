@@ -345,9 +345,9 @@ impl Observations {
     /// Whether this is a lone Cairn master to which clients are not sent, because another server may have the data.
     pub(crate) fn is_doubted(&self, name: &str, at: &Address) -> bool {
         let Some(of) = self.masters.get(name) else { return false };
-        let is_other = |server: &Server| match of.master == *at {
+        let is_other = |server: &Server| match of.master == *at || of.data_id.is_empty() {
             true => of.is_unconfirmed(),
-            false => server.fields.data_id != of.data_id && !of.data_id.is_empty(),
+            false => server.fields.data_id != of.data_id,
         };
         of.servers.get(at).is_some_and(|server| server.is_alone() && is_other(server))
     }

@@ -226,6 +226,16 @@ fn a_replica_that_has_never_answered_may_have_the_data_of_a_wiped_master() {
 }
 
 #[test]
+fn a_restarted_sentinel_doubts_an_empty_master_at_the_address_of_a_replica() {
+    let configured = pair("data").0.configured(NAME).unwrap();
+    let mut observations = Observations::new("f".repeat(40), vec![configured], 1000);
+    observations.record_broken_link(NAME, &at(1), 1100);
+    let empty = "server_name:cairn\r\nrole:master\r\nmaster_replid:other\r\nraft_voters:1\r\n";
+    observations.receive(NAME, &at(2), true, Some(empty), 1100);
+    assert!(observations.watched(1100).masters[0].is_withheld && observations.is_doubted(NAME, &at(2)));
+}
+
+#[test]
 fn a_master_that_stays_a_replica_is_not_named() {
     let (mut observations, report) = pair("data");
     observations.record_broken_link(NAME, &at(2), 1200);
