@@ -3,6 +3,7 @@
 //!
 //! `SEQUENCE_SEED` chooses another sequence, and `SEQUENCE_STORE` an S3 prefix in place of a directory.
 
+use std::fs;
 use std::path::PathBuf;
 
 use backup::{Catalog, RetentionPolicy};
@@ -86,6 +87,13 @@ impl Sequence {
         self.admin.await_status(6, "`cairn-admin recover`");
         self.admin.does("recover --force");
         lost.iter().for_each(|at| self.nodes.list[*at].relaunch());
+        // The nodes that return save the lost writes, and the status warns until their folders are deleted.
+        self.admin.await_status(0, "a recovery may have lost acknowledged writes");
+        for at in lost {
+            let entries = fs::read_dir(self.nodes.list[at].directory().join("data")).expect("its dir").flatten();
+            let saved = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("superseded-"));
+            saved.for_each(|entry| fs::remove_dir_all(entry.path()).expect("it is the test's"));
+        }
     }
 
     /// Moves the slots of a shard to another one: all of them, or its first hundreds.
