@@ -74,7 +74,7 @@ pub fn voter_with_full_disk(cluster: &Cluster) -> Option<&str> {
 
 /// Whether waiting would add redundancy: a replica on a node that answers is behind, in a group that has a leader.
 pub fn is_catching_up(cluster: &Cluster) -> bool {
-    let led = cluster.shards.iter().chain(&cluster.metadata).filter(|group| !group.leader.is_empty());
+    let led = cluster.groups().filter(|group| !group.leader.is_empty());
     let mut replicas = led.filter(|group| !cluster.has_lost_majority(group)).flat_map(|group| &group.replicas);
     replicas.any(|replica| cluster.answers(&replica.node) && !replica.is_up_to_date())
 }
@@ -126,7 +126,7 @@ pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
     let needs_it = |shard: &&Shard| shard.replicas.iter().any(|replica| replica.needed_nodes.contains(&node.id));
     let by_setting = cluster.shards.iter().filter(needs_it);
     let by_setting = by_setting.map(|shard| format!("{} would take no writes: see `cairn-admin status`", shard.name()));
-    cluster.shards.iter().chain(&cluster.metadata).filter_map(reason).chain(by_setting).collect()
+    cluster.groups().filter_map(reason).chain(by_setting).collect()
 }
 
 fn has_full_disk(cluster: &Cluster, id: &str) -> bool {
@@ -288,7 +288,7 @@ fn start_or_recover(cluster: &Cluster, group: &Shard) -> String {
 
 /// Whether several nodes are down that may not know of a recovery. Together they could elect leaders of their own.
 fn may_form_lost_majority(cluster: &Cluster) -> bool {
-    let is_recovered = cluster.shards.iter().chain(&cluster.metadata).any(|group| group.recoveries > 0);
+    let is_recovered = cluster.groups().any(|group| group.recoveries > 0);
     is_recovered && cluster.nodes.iter().filter(|node| !node.answers).count() > 1
 }
 
@@ -300,8 +300,7 @@ fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
         if reported.any(|problem| problem.node == node.id) {
             return None;
         }
-        let needs_recovery =
-            cluster.shards.iter().chain(&cluster.metadata).any(|group| cluster.has_lost_majority(group));
+        let needs_recovery = cluster.groups().any(|group| cluster.has_lost_majority(group));
         let advice = match &*cluster.mode {
             "cluster" if needs_recovery => "start it; if it is lost: replace it after `cairn-admin recover`".to_owned(),
             "cluster" if may_form_lost_majority(cluster) => format!(

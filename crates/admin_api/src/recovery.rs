@@ -24,6 +24,11 @@ impl Cluster {
         self.nodes.iter().any(|node| node.id == id && node.answers)
     }
 
+    /// The shards, followed by the metadata group.
+    pub fn groups(&self) -> impl Iterator<Item = &Shard> {
+        self.shards.iter().chain(&self.metadata)
+    }
+
     /// The addresses of a group's voters that do not answer.
     pub fn silent_voters<'a>(&self, group: &'a Shard) -> Vec<&'a str> {
         let silent = group.replicas.iter().filter(|replica| replica.votes && !self.answers(&replica.node));

@@ -1,4 +1,4 @@
-//! A node that is cut off takes the others for dead. The other hosts of `--host` can tell that they run.
+//! Asks the other hosts of `--host` for a majority, because a node that is cut off reports the other nodes as dead.
 
 use std::time::Duration;
 
@@ -11,14 +11,10 @@ use super::{CliResult, Operator, connection};
 /// How long the other hosts may take. Their status waits a moment for the node that is cut off.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
-fn groups(cluster: &Cluster) -> impl Iterator<Item = &Shard> {
-    cluster.shards.iter().chain(&cluster.metadata)
-}
-
 impl Operator {
     /// If a group lacks its majority in `cluster`: the status of another host that reaches this majority.
     pub(super) async fn find_majority(&self, cluster: &Cluster) -> CliResult<Option<Cluster>> {
-        let lost: Vec<&Shard> = groups(cluster).filter(|group| cluster.has_lost_majority(group)).collect();
+        let lost: Vec<&Shard> = cluster.groups().filter(|group| cluster.has_lost_majority(group)).collect();
         if lost.is_empty() || self.options.host.len() < 2 {
             return Ok(None);
         }
@@ -28,12 +24,12 @@ impl Operator {
             calls.spawn(tokio::time::timeout(ANSWER_WITHIN, async move { client.status(Empty {}).await }));
         }
         while let Some(answer) = calls.join_next().await {
-            // A host that gives no status is no sign of a majority.
+            // The lost nodes are expected not to answer.
             let Ok(Ok(Ok(answer))) = answer else { continue };
             let other = answer.into_inner();
             let is_lost_here = |group: &&Shard| lost.iter().any(|lost| lost.id == group.id);
             let works = |group: &Shard| !group.leader.is_empty() && !other.has_lost_majority(group);
-            if groups(&other).filter(is_lost_here).any(works) {
+            if other.groups().filter(is_lost_here).any(works) {
                 return Ok(Some(other));
             }
         }

@@ -64,9 +64,8 @@ pub(super) async fn recover(node: &Service, cluster: Cluster, request: NodeReque
 /// this node does not know or reach.
 async fn settle(node: &Service, mut cluster: Cluster) -> CallResult<Cluster> {
     let end = Instant::now() + STEPS_DOWN_WITHIN;
-    let has_stale_leader = |now: &Cluster| {
-        now.shards.iter().chain(&now.metadata).any(|group| !group.leader.is_empty() && now.has_lost_majority(group))
-    };
+    let has_stale_leader =
+        |now: &Cluster| now.groups().any(|group| !group.leader.is_empty() && now.has_lost_majority(group));
     while has_stale_leader(&cluster) && Instant::now() < end {
         tokio::time::sleep(POLL_EVERY).await;
         cluster = cluster_status(node).await?;

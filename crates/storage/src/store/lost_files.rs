@@ -19,7 +19,7 @@ use crate::queue::Work;
 use crate::writer::Shared;
 use crate::{Error, snapshot};
 
-/// A trial that a sign of damage has called for in vain is repeated once in so many checks.
+/// After a sign of damage, a trial that was skipped or has failed is retried after this many checks.
 const RETRY_AFTER_CHECKS: u32 = 15;
 
 /// sled's file is taken for emptied if it has only zeros up to here.
@@ -36,7 +36,7 @@ pub(super) struct FileWatch {
     sled: Option<SledSigns>,
     /// The previous check saw another program write sled's files. It may not have finished, so verify them once more.
     was_sled_touched: bool,
-    /// For how many checks a sign of damage has been waiting for its trial.
+    /// Counts the checks up to [`RETRY_AFTER_CHECKS`] while a sign of damage is unverified.
     doubt_count: u32,
 }
 

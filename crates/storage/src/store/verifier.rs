@@ -38,7 +38,7 @@ impl SledVerifier {
         self.is_suspect.store(true, Ordering::Relaxed);
     }
 
-    /// Whether no trial has been possible since a sign of damage.
+    /// Whether a sign of damage is unverified, because the last trial was skipped or has failed.
     pub(super) fn has_doubt(&self) -> bool {
         self.shared.health.sled_doubt.lock().is_some()
     }
