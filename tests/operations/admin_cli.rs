@@ -251,6 +251,15 @@ fn a_certificate_logs_in() {
 }
 
 #[test]
+fn a_recovery_needs_no_permission_for_the_status() {
+    let server = Server::start(&["--admin-port", &free_port().to_string()]);
+    assert_eq!(server.client().run("ACL SETUSER rescuer on >secret +admin|recover"), Value::ok());
+    let (code, _, errors) = Admin::of([&server]).run("--user rescuer --password secret recover --force");
+    let has_reached_node = errors.contains("there is nothing to recover");
+    assert!(code == 1 && has_reached_node && errors.contains("no other host is asked"), "{code}: {errors}");
+}
+
+#[test]
 #[ignore = "needs Valkey"]
 fn data_is_imported_saved_and_restored() {
     let (source, directory) = (Valkey::start(&[]), Directory::new());

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use admin_api::{Cluster, NodeRequest};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::connection::Client;
 use super::{CliResult, Operator};
@@ -16,15 +16,19 @@ impl Operator {
     /// Outside of a cluster the survivor restarts, and only then fences the servers that were given up. So the command
     /// waits for that, if it has asked the survivor.
     pub(super) async fn recover(&mut self, request: NodeRequest) -> CliResult<u8> {
-        let cluster = self.cluster().await?;
-        if let Some(majority) = self.find_majority(&cluster).await? {
+        let cluster = self.cluster_if_permitted().await?;
+        if let Some(cluster) = &cluster
+            && let Some(majority) = self.find_majority(cluster).await?
+        {
             return Err(Status::failed_precondition(format!(
                 "{} is only cut off: {} runs with a majority, whose writes a recovery would lose. Repair the network",
                 cluster.answered_by, majority.answered_by
             )));
         }
         let force = request.force || !request.dry_run && confirm_recovery(&mut self.client, &request).await?;
-        let waits = !request.dry_run && !self.options.no_wait && is_survivor_asked(&self.cluster().await?, &request);
+        let waits = !request.dry_run
+            && !self.options.no_wait
+            && cluster.is_some_and(|cluster| is_survivor_asked(&cluster, &request));
         let outcome = self.client.recover(NodeRequest { force, ..request }).await?.into_inner();
         if waits {
             let is_master = |now: &Cluster| now.shards.iter().any(|shard| shard.leader == now.answered_by);
@@ -32,6 +36,19 @@ impl Operator {
             self.announce_until(RESTARTED_WITHIN, restarted).await?;
         }
         self.finish_with_code(outcome).await
+    }
+
+    /// The status; `None` with a warning if the user may not see it. A recovery needs only `admin|recover`.
+    async fn cluster_if_permitted(&mut self) -> CliResult<Option<Cluster>> {
+        const WARNING: &str = "without the permission admin|status, no other host is asked whether the lost nodes run, \
+                               and the command does not wait for the survivor's restart";
+        match self.cluster().await {
+            Err(why) if why.code() == Code::PermissionDenied => {
+                writeln!(io::stderr(), "cairn-admin: {WARNING}")?;
+                Ok(None)
+            }
+            cluster => cluster.map(Some),
+        }
     }
 }
 
