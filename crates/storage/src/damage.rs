@@ -34,6 +34,10 @@ impl KnownDamage {
             return;
         }
         let mut groups = self.groups.lock();
+        if !groups.contains_key(&group) {
+            // Log it here, because a snapshot may end the damage before anybody polls for it.
+            tracing::error!(%group, "{error}");
+        }
         let damage = groups.entry(group).or_default();
         change(damage);
         damage.error = error.to_string();

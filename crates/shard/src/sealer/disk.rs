@@ -94,10 +94,8 @@ impl FaultHandler {
                 );
             }
         }
-        match (&damage, std::mem::replace(&mut self.is_damaged, damage.is_some())) {
-            (Some(damage), false) => tracing::error!(group = %group.id(), "{}", damage.error),
-            (None, true) => tracing::info!(group = %group.id(), "a new snapshot has replaced the damaged files"),
-            _ => (),
+        if std::mem::replace(&mut self.is_damaged, damage.is_some()) && damage.is_none() {
+            tracing::info!(group = %group.id(), "a new snapshot has replaced the damaged files");
         }
         replica
             .shard
