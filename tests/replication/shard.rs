@@ -375,11 +375,14 @@ fn a_master_makes_the_wanted_replica_the_master() {
 #[test]
 fn a_stopped_leader_waits_for_voters_that_have_just_started() {
     let mut trio = Trio::start(&[]);
-    let leader = trio.leader();
-    let others = trio.others(leader);
-    others.iter().for_each(|&at| trio.nodes[at].kill());
-    others.iter().for_each(|&at| trio.nodes[at].relaunch());
-    trio.write_somewhere(&[leader], &[b"SET", b"k", b"v"]);
+    // On a busy machine the voters may elect another leader after their start. The scene is then set again.
+    let (leader, others) = wait_for("a leader that outlasts the restart of its voters", || {
+        let leader = trio.leader();
+        let others = trio.others(leader);
+        others.iter().for_each(|&at| trio.nodes[at].kill());
+        others.iter().for_each(|&at| trio.nodes[at].relaunch());
+        (trio.write_somewhere(&[0, 1, 2], &[b"SET", b"k", b"v"]).0 == leader).then_some((leader, others))
+    });
     trio.nodes[leader].process().signal(Signal::TERM);
     assert!(trio.nodes[leader].process().end().success());
     // The new leader is elected by now. ROLE says master only when it has committed its first entry, too.
