@@ -258,7 +258,7 @@ impl Replica {
 
     /// Transfers leadership to the most up-to-date voter that `suits` accepts, and returns whether that voter now
     /// leads. First pauses the shard and waits for the outcome of the proposals in flight. The pause lasts until the
-    /// caller ends it with [`Shard::pause`], even if the transfer failed.
+    /// caller ends it with `Batches::pause`, even if the transfer failed.
     pub async fn pause_and_transfer_leadership(&self, suits: impl Fn(&Member) -> bool) -> bool {
         let status = self.status();
         let Some(group) = self.group.get().filter(|_| status.leads()) else { return false };

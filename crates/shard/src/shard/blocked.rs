@@ -134,7 +134,7 @@ impl Shard {
     }
 
     /// Finds the blocked commands that wait for one of these keys and can be served now, and marks them for a retry.
-    /// The caller must pass them to [`Self::make_due`].
+    /// The caller must pass them to [`Batches::make_due`].
     pub(crate) fn ready(&self, keys: &[(u8, Box<[u8]>)], keyspace: &Keyspace) -> Vec<BlockedId> {
         let keys = distinct_keys(keys);
         self.blocked.with(|blocked| {
