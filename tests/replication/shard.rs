@@ -375,7 +375,7 @@ fn a_master_makes_the_wanted_replica_the_master() {
 #[test]
 fn a_stopped_leader_waits_for_voters_that_have_just_started() {
     let mut trio = Trio::start(&[]);
-    // On a busy machine the voters may elect another leader after their start. The scene is then set again.
+    // On a busy machine the voters may elect another leader after their start. The test then restarts them again.
     let (leader, others) = wait_for("a leader that outlasts the restart of its voters", || {
         let leader = trio.leader();
         let others = trio.others(leader);

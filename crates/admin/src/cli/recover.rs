@@ -26,9 +26,7 @@ impl Operator {
             )));
         }
         let force = request.force || !request.dry_run && confirm_recovery(&mut self.client, &request).await?;
-        let waits = !request.dry_run
-            && !self.options.no_wait
-            && cluster.is_some_and(|cluster| is_survivor_asked(&cluster, &request));
+        let waits = !request.dry_run && cluster.is_some_and(|cluster| is_survivor_asked(&cluster, &request));
         let outcome = self.client.recover(NodeRequest { force, ..request }).await?.into_inner();
         if waits {
             let is_master = |now: &Cluster| now.shards.iter().any(|shard| shard.leader == now.answered_by);

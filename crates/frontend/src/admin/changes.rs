@@ -181,8 +181,8 @@ pub(crate) async fn replace(node: &Service, request: ReplaceRequest) -> CallResu
 /// Refuses if a node votes in a group without a majority, because that group cannot hand the vote to another node.
 fn refuse_lost_majority(cluster: &Cluster, name: &str) -> CallResult<()> {
     let id = &cluster.node(name).map_err(ErrorLine::err)?.id;
-    let groups = cluster.groups();
-    let mut of_node = groups.filter(|group| group.replicas.iter().any(|replica| replica.votes && replica.node == *id));
+    let mut of_node =
+        cluster.groups().filter(|group| group.replicas.iter().any(|replica| replica.votes && replica.node == *id));
     of_node.find_map(|group| cluster.continuation(group)).map_or(Ok(()), |lost| {
         let (name, silent) = (lost.group.name(), cluster.silent_voters(lost.group).join(" or "));
         Err(ErrorLine::err(format!(

@@ -108,8 +108,8 @@ async fn mark_stuck_replicas(node: &Service, shards: &mut [Shard], now_ms: u64) 
 
 /// Adds to the note of each running operation why it makes no progress, if a group without a majority is the reason.
 fn name_obstacles(cluster: &mut Cluster) {
-    let groups = cluster.groups();
-    let lost: Vec<String> = groups.filter_map(|group| Some(cluster.continuation(group)?.group.name())).collect();
+    let lost: Vec<String> =
+        cluster.groups().filter_map(|group| Some(cluster.continuation(group)?.group.name())).collect();
     for operation in cluster.operations.iter_mut().filter(|operation| operation.is_running() && !lost.is_empty()) {
         let obstacle = format!("waits for a majority of {}", lost.join(" and "));
         operation.note = if operation.note.is_empty() { obstacle } else { format!("{}; {obstacle}", operation.note) };
