@@ -1,6 +1,6 @@
 //! Clusters that form by `initial-members`.
 
-use crate::harness::nodes::address;
+use crate::harness::nodes::{address, parse};
 use crate::harness::room::Room;
 use crate::harness::server::{CAIRN, FILE, answers, free_port};
 use crate::harness::wire::encode;
@@ -104,6 +104,27 @@ fn initial_members_that_all_return_empty_wait_for_the_later_nodes() {
 
     wait_for("a recovery", || (admin.run("recover --force --allow-empty").0 == 0).then_some(()));
     Admin::of(&listed).await_status(0, "5 of 5 nodes answer");
+}
+
+/// The shard has no other home node to which its hidden leader could hand over.
+#[test]
+#[ignore = "slow"]
+fn the_hidden_leader_of_a_shard_can_replace_its_lost_master() {
+    let Grown { mut listed, later, admin, _room } = Grown::start("");
+    let lost = listed[2].client().run("CLUSTER MYID").text();
+    listed.iter_mut().for_each(wipe);
+    wait_for("a recovery", || (admin.run("recover --force --allow-empty").0 == 0).then_some(()));
+    listed[..2].iter_mut().for_each(Server::restart);
+    admin.await_status(5, "4 of 5 nodes answer");
+    let leader = wait_for("one hidden leader", || {
+        let nodes = parse(&later[0].client().run("CLUSTER NODES"))?;
+        let serves = |server: &Server| nodes.iter().any(|node| node.port == server.port && !node.slots.is_empty());
+        later.iter().find(|server| serves(server)).filter(|_| listed[..2].iter().all(serves))
+    });
+    let replace = format!("replace {lost} {}", address(leader.port));
+    wait_for("a second voter", || admin.run(&format!("{replace} --dry-run")).1.contains("to the shard").then_some(()));
+    admin.does(&replace);
+    admin.await_status(0, "4 of 4 nodes answer");
 }
 
 #[test]

@@ -29,6 +29,7 @@
 //! - `meet` makes a single-node cluster join another cluster (CLUSTER MEET).
 //! - `reset` makes a node leave its cluster (CLUSTER RESET).
 //! - `leader_transfer` makes a replica the leader (CLUSTER FAILOVER).
+//! - `hidden_leader` takes shards away from a node that is about to replace a lost one.
 //! - `recover_shard`, `missed_migrations` and `recover_meta` continue a group that has lost its majority, and `superseded`
 //!   takes its former replicas out of service. `lost_writes` saves them.
 
@@ -37,6 +38,7 @@ mod capacity;
 mod groups;
 mod health;
 mod held;
+mod hidden_leader;
 mod indirect_probe;
 mod leader_transfer;
 mod leadership;
@@ -67,9 +69,10 @@ use raft::{Clock as _, Status};
 use tokio::sync::watch;
 use topology::Change;
 
+pub use hidden_leader::{free_hidden_leader, hidden_leader_changes};
 pub(crate) use indirect_probe::answer as answer_probe;
-pub(crate) use leader_transfer::answer_transfer;
 pub use leader_transfer::request_leadership;
+pub(crate) use leader_transfer::{answer_transfer, ask_for_transfer};
 pub(crate) use meet::answer as answer_joiner;
 pub use meet::forbids as forbids_meeting;
 pub(crate) use reset::is_member;

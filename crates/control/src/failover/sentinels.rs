@@ -17,8 +17,8 @@ use crate::not_done::NotDone;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::announced::{SENTINEL, Sentinels};
 use crate::peer::messages::{Answer, Request};
-use crate::peer::request::{ANSWER_WITHIN, ask, ask_each};
-use crate::reconciler;
+use crate::peer::request::{ANSWER_WITHIN, ask_each};
+use crate::reconciler::ask_for_transfer;
 
 /// The pause between two rounds of requests.
 const ASK_EVERY: Duration = Duration::from_secs(2);
@@ -207,25 +207,6 @@ pub async fn take_leadership(node: &Arc<ControlPlane>, replica: &shard::Replica)
         return Ok(());
     }
     ask_for_transfer(node, group.id(), leader.address(), group.me().replica).await
-}
-
-async fn ask_for_transfer(
-    node: &Arc<ControlPlane>,
-    group: GroupId,
-    leader: raft::PeerAddress,
-    successor: ReplicaId,
-) -> Result<(), NotDone> {
-    let answer = if leader.node == node.id() {
-        Some(reconciler::answer_transfer(Arc::clone(node), group, successor).await)
-    } else {
-        let transport = node.transport().ok_or(NotDone::NoSuccessor)?;
-        ask(transport, &leader, &Request::TransferLeader { group, to: successor }).await
-    };
-    match answer {
-        Some(Answer::Accepted(_)) => Ok(()),
-        Some(Answer::Refused(why)) => Err(why.into()),
-        _ => Err("The master did not hand over in time: it may still happen".into()),
-    }
 }
 
 fn leader_and_successor(node: &ControlPlane, shard: ShardId) -> Option<(raft::PeerAddress, ReplicaId)> {

@@ -12,6 +12,7 @@
 //! A cluster is bootstrapped only while every listed node answers and is alone. So a first node that comes back without
 //! its `dir` joins the other nodes, and does not bootstrap a second cluster. All steps can be repeated after a crash.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::{Member, PEER_PORT_OFFSET};
@@ -20,6 +21,7 @@ use slot::{SLOT_COUNT, Slot, SlotRange, SlotSet};
 use topology::{Change, Mark, Node, NodeId, ReplicaId, Shard, Topology, pair};
 
 use super::Reconciler;
+use super::hidden_leader::free_hidden_leader;
 use crate::cluster::{Cluster, Meet};
 use crate::control_plane::ControlPlane;
 use crate::peer::addresses::any_node_at;
@@ -183,11 +185,12 @@ fn duplicate(topology: &Topology, me: NodeId, replaced: Option<NodeId>) -> Optio
 
 /// Makes this node take the place of the failed node `dead`, and then makes the cluster forget that node. The cluster
 /// refuses both steps while it still depends on the failed node.
-async fn replace(node: &ControlPlane, topology: &Topology, dead: NodeId, known: &Node) {
+async fn replace(node: &Arc<ControlPlane>, topology: &Topology, dead: NodeId, known: &Node) {
     let me = NodeId(node.id().0);
     let home = topology.node(me).map(|local| local.home);
     let is_free = home.and_then(|home| topology.shard(home)).is_some_and(Shard::is_vacant);
     if is_free && topology.outlives_home_node(known.home) && home != Some(known.home) {
+        free_hidden_leader(node, me).await;
         let change = Change::Replicate { node: me, shard: known.home, replica: ReplicaId(node.random.next_u64()) };
         if !matches!(change_topology(node, vec![change]).await, Ok(Ok(_))) {
             return;

@@ -159,6 +159,26 @@ async fn become_voter(node: &ControlPlane, cluster: &Cluster, group: &Group) -> 
     votes.map(drop).map_err(|_| STOPPING.into())
 }
 
+/// Asks the leader of a group, which may be this node, to transfer leadership to `successor`.
+pub(crate) async fn ask_for_transfer(
+    node: &Arc<ControlPlane>,
+    group: GroupId,
+    leader: raft::PeerAddress,
+    successor: ReplicaId,
+) -> Result<(), NotDone> {
+    let answer = if leader.node == node.id() {
+        Some(answer_transfer(Arc::clone(node), group, successor).await)
+    } else {
+        let transport = node.transport().ok_or(NotDone::NoSuccessor)?;
+        ask(transport, &leader, &Request::TransferLeader { group, to: successor }).await
+    };
+    match answer {
+        Some(Answer::Accepted(_)) => Ok(()),
+        Some(Answer::Refused(why)) => Err(why.into()),
+        _ => Err("The master did not hand over in time: it may still happen".into()),
+    }
+}
+
 /// On the leader: handles a leader transfer request by transferring leadership to the replica `to`.
 pub(crate) async fn answer_transfer(node: Arc<ControlPlane>, group: GroupId, to: ReplicaId) -> Answer {
     let Some(replica) = node.replica_of(group).filter(|replica| replica.leads() || node.is_interim_leader(group))

@@ -171,6 +171,11 @@ pub(crate) async fn replace(node: &Service, request: ReplaceRequest) -> CallResu
     let joins_shard = known.outlives_home_node(home);
     if joins_shard && topology(node)?.node(new).is_some() {
         changes.insert(0, replicate(node, new, home));
+        if request.dry_run {
+            changes.splice(..0, control::hidden_leader_changes(&node.control, &known, new));
+        } else {
+            control::free_hidden_leader(&node.control, new).await;
+        }
     }
     let mut outcome = drained(&change(node, changes, request.dry_run).await?, old, request.dry_run);
     let place = if joins_shard { "to the shard" } else { "in place" };
