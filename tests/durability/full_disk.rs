@@ -504,7 +504,7 @@ fn a_sign_of_damage_is_a_problem_while_the_disk_has_no_space_to_verify_it() {
     let mut file = fs::OpenOptions::new().write(true).open(server.disk.join("raft/db")).expect("sled's file");
     // The sparse file takes no space, but the node wants its whole length free for a copy.
     file.set_len(DISK_MIB << 20).and_then(|()| file.write_all(&[0xa5; 100])).expect("it is writable");
-    admin.await_status(5, "no copy can verify that");
+    admin.await_status(5, "may not start again: another program may have changed raft/db");
     assert_eq!(server.client().run("SET key value"), Value::ok());
 }
 

@@ -141,6 +141,8 @@ pub enum DiskFault {
     Moved(String),
     /// The next start would fail on a file that cannot be written anew. The text names the file.
     Damaged(String),
+    /// Another program may have written to `raft/db`. The text says why no copy can verify the file.
+    Unverified(String),
 }
 
 /// What reads have found damaged in the files of a group, and what is not replaced yet.

@@ -166,6 +166,7 @@ mod sled_thread;
 mod snapshot;
 mod spill;
 mod store;
+mod suspicion;
 mod trial;
 mod truncation;
 mod watchdog;

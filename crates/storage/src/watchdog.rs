@@ -15,6 +15,7 @@ use rustix::io::Errno;
 
 use crate::journal::is_segment;
 use crate::reserve::now;
+use crate::suspicion::Suspicion;
 use crate::{Error, Identity, files};
 
 /// The pause between two checks.
@@ -50,8 +51,7 @@ pub(crate) struct DiskHealth {
     probe_times: Mutex<[Duration; 3]>,
     /// What the last trial of sled's file has found.
     pub(crate) sled_damage: Mutex<Option<String>>,
-    /// Why sled's file is still unverified after a sign of damage.
-    pub(crate) sled_doubt: Mutex<Option<String>>,
+    pub(crate) sled_suspicion: Mutex<Suspicion>,
 }
 
 /// The syncs of the journal, which may hang although the watchdog's own sync does not.
@@ -101,7 +101,7 @@ impl DiskHealth {
             || stall_ended.is_some_and(|at| now() - at < STALL_REMEMBERED)
             || !waits_for_space && exceeds(&self.round_began, ROUND_STALLED_AFTER);
         let damage = || self.sled_damage.lock().clone().map(DiskFault::Damaged);
-        let doubt = || self.sled_doubt.lock().clone().map(DiskFault::Unwritable);
+        let doubt = || self.sled_suspicion.lock().obstacle().map(DiskFault::Unverified);
         self.found.lock().clone().or_else(damage).or_else(|| is_stalled.then_some(DiskFault::Stalled)).or_else(doubt)
     }
 

@@ -288,13 +288,21 @@ fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
             "start the node with an empty dir once `ok-to-stop` agrees; if no other node has a sound copy, first save its \
              data with `cairn-admin backup`. Then check the disk",
         ),
+        DiskFault::Unverified(why) => (
+            format!(
+                "may not start again: another program may have changed raft/db, and no copy can verify that: {why}"
+            ),
+            "free space for a copy of raft/db, and the node verifies it by itself; otherwise stop the node once `ok-to-stop` agrees, \
+             and start it with an empty dir. If it has no replicas, keep the dir",
+        ),
         DiskFault::Moved(path) => (
             format!("has lost {path}, which was moved, replaced or deleted"),
             "keep the node running, and put it back; a copy will not do. Otherwise run `cairn-admin replace`, or start the node with an empty dir once `ok-to-stop` agrees; if no other node has a sound copy, \
              first copy its data to another server with `cairn-admin import`. SIGTERM saves its keys",
         ),
     };
-    Problem { is_outage: leads && !matches!(fault, DiskFault::Unwritable(_)), ..problem("disk", text, advice) }
+    let still_serves = matches!(fault, DiskFault::Unwritable(_) | DiskFault::Unverified(_));
+    Problem { is_outage: leads && !still_serves, ..problem("disk", text, advice) }
 }
 
 fn of_replica(replica: &Arc<Replica>) -> Option<Problem> {

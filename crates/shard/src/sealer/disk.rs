@@ -88,6 +88,9 @@ impl FaultHandler {
             (Some(DiskFault::Damaged(why)), _) => {
                 tracing::error!("{why}; do not stop this node before its data is safe elsewhere");
             }
+            (Some(DiskFault::Unverified(why)), _) => {
+                tracing::error!("raft/db may be damaged, and is unverified: {why}")
+            }
             (Some(DiskFault::Moved(path)), _) => {
                 tracing::error!(
                     "{path} was moved, replaced or deleted: do not stop this node before you have put it back or its data is safe elsewhere"

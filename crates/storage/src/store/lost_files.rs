@@ -19,9 +19,6 @@ use crate::queue::Work;
 use crate::writer::Shared;
 use crate::{Error, snapshot};
 
-/// After a sign of damage, a trial that was skipped or has failed is retried after this many checks.
-const RETRY_AFTER_CHECKS: u32 = 15;
-
 /// sled's file is taken for emptied if it has only zeros up to here.
 const SLED_HEAD_BYTES: u64 = 512;
 /// A segment of sled begins with an inverted CRC32 of the rest of its header.
@@ -36,8 +33,6 @@ pub(super) struct FileWatch {
     sled: Option<SledSigns>,
     /// The previous check saw another program write sled's files. It may not have finished, so verify them once more.
     was_sled_touched: bool,
-    /// Counts the checks up to [`RETRY_AFTER_CHECKS`] while a sign of damage is unverified.
-    doubt_count: u32,
 }
 
 /// What shows a foreign write to sled's files. The length of `db` changes too quickly, so truncation.rs watches it.
@@ -80,7 +75,6 @@ impl FileWatch {
             segments: BTreeMap::new(),
             sled: SledSigns::read(dir),
             was_sled_touched: false,
-            doubt_count: 0,
         }
     }
 
@@ -105,13 +99,13 @@ impl FileWatch {
             | shared.may_sled_be_truncated.swap(false, Ordering::Relaxed);
         if is_suspect {
             tracing::info!("another program may have changed raft/db: verifying it");
-            verifier.suspect_damage();
+            shared.health.sled_suspicion.lock().raise();
         }
         // A change of the owner or the permissions also sets the ctime, so that alone is no sign of damage.
         let is_touched =
             is_suspect || signs.is_some_and(|(now, before)| now.settings_changed != before.settings_changed);
-        self.doubt_count = if verifier.has_doubt() { (self.doubt_count + 1) % RETRY_AFTER_CHECKS } else { 0 };
-        if is_touched || self.was_sled_touched || self.doubt_count == RETRY_AFTER_CHECKS - 1 {
+        let is_retry_due = shared.health.sled_suspicion.lock().is_retry_due();
+        if is_touched || self.was_sled_touched || is_retry_due {
             let _stopping = shared.queue.push(Work::Refresh);
             verifier.request(Box::new(warn_if_unverified));
         }

@@ -4,7 +4,6 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use raft::{IndexVerdict, OnIndexVerdict};
@@ -24,23 +23,11 @@ pub(super) struct SledVerifier {
     reserve: Arc<Reserve>,
     /// The callers that wait for the next trial; `None` while no trial runs.
     waiters: Mutex<Option<Vec<OnIndexVerdict>>>,
-    /// The file shows a sign of damage, so the next trial copies it at any size.
-    is_suspect: AtomicBool,
 }
 
 impl SledVerifier {
     pub(super) fn new(shared: Arc<Shared>, raft: PathBuf, reserve: Arc<Reserve>) -> Arc<Self> {
-        Arc::new(Self { shared, raft, reserve, waiters: Mutex::default(), is_suspect: AtomicBool::new(false) })
-    }
-
-    /// Lifts the size limit for the next trial.
-    pub(super) fn suspect_damage(&self) {
-        self.is_suspect.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether a sign of damage is unverified, because the last trial was skipped or has failed.
-    pub(super) fn has_doubt(&self) -> bool {
-        self.shared.health.sled_doubt.lock().is_some()
+        Arc::new(Self { shared, raft, reserve, waiters: Mutex::default() })
     }
 
     /// Calls `done` with the result of a trial that begins after this call.
@@ -68,14 +55,12 @@ impl SledVerifier {
             let Some(batch) = waiters.take().filter(|batch| !batch.is_empty()) else { return };
             *waiters = Some(Vec::new());
             drop(waiters);
-            let is_suspect = self.is_suspect.swap(false, Ordering::Relaxed) || self.has_doubt();
+            let suspicion = &self.shared.health.sled_suspicion;
+            let is_suspect = suspicion.lock().begin_trial();
             let verdict = self.verify(is_suspect).unwrap_or_else(|error| IndexVerdict::Failed(error.to_string()));
-            *self.shared.health.sled_doubt.lock() = match &verdict {
-                IndexVerdict::Skipped(why) | IndexVerdict::Failed(why) if is_suspect => {
-                    Some(format!("another program may have changed raft/db, and no copy can verify that: {why}"))
-                }
-                _ => None,
-            };
+            if is_suspect {
+                suspicion.lock().end_trial(&verdict);
+            }
             batch.into_iter().for_each(|done| done(verdict.clone()));
         }
     }
