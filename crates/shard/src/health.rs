@@ -21,8 +21,6 @@ pub(crate) struct Health {
     /// See [`crate::Shard::serve_until`]; 0 if there is none.
     pub(crate) deadline_ns: AtomicU64,
     pub(crate) is_building: AtomicBool,
-    /// The replica has given up its leadership because it could not serve, and has not recovered since.
-    pub(crate) has_handed_over: AtomicBool,
     /// The node has failed to accept a connection since the sealer's last check.
     pub(crate) has_failed_accept: AtomicBool,
     /// The node has failed to accept connections for seconds.

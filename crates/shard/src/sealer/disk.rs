@@ -57,12 +57,23 @@ pub(super) fn handle_low_space<H: ReplicaHost>(node: &Arc<H>, replica: &Arc<Repl
     }
 }
 
+/// What the checks have seen of a replica's ability to serve.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Fitness {
+    /// It has not been able to serve since its start, so it may have handed over before.
+    #[default]
+    Unproven,
+    /// It has been able to serve, and has not handed over since.
+    Proven,
+    /// It has given up its leadership because it could not serve, and has not recovered since.
+    HandedOver,
+}
+
 /// Reacts to the faults of a replica's disk.
 #[derive(Default)]
 pub(super) struct FaultHandler {
     fault: Option<DiskFault>,
-    /// Whether a check has found the replica able to serve. Otherwise it may have handed over before its restart.
-    was_fit: bool,
+    fitness: Fitness,
     is_damaged: bool,
     failed_accept_count: u32,
 }
@@ -115,18 +126,16 @@ impl FaultHandler {
     }
 
     fn hand_over<H: ReplicaHost>(&mut self, node: &Arc<H>, replica: &Arc<Replica>, group: &Group) {
-        let has_handed_over = &replica.shard.health.has_handed_over;
         let is_fenced = replica.shard.checks.is_fenced();
         group.withhold_snapshot(replica.has_doubtful_data());
         if replica.can_serve() {
-            self.was_fit = true;
-            has_handed_over.store(false, Ordering::Relaxed);
+            self.fitness = Fitness::Proven;
             return group.decline_leadership(is_fenced);
         }
         let (status, is_full) = (replica.status(), replica.shard.limits.disk.is_full());
         let may_transfer = replica.leads() && !replica.is_transferring_leadership() && status.voters.len() > 1;
         let transfers = may_transfer && (is_full || replica.has_fit_successor(&**node));
-        if transfers && !has_handed_over.swap(true, Ordering::Relaxed) {
+        if transfers && std::mem::replace(&mut self.fitness, Fitness::HandedOver) != Fitness::HandedOver {
             match replica.can_write() {
                 true => tracing::warn!("transferring leadership: this node cannot accept connections"),
                 false => tracing::warn!("transferring leadership: the disk of the data directory is full or fails"),
@@ -136,7 +145,7 @@ impl FaultHandler {
         // So such a replica declines only after it has found a better one, and never an offer of a leader that serves nobody.
         let is_served = || status.leader.as_ref().is_none_or(|leader| node.may_serve(group.id(), leader));
         let cannot_append = is_full || self.fault == Some(DiskFault::Stalled);
-        let is_replaced = self.fault.is_some() || !self.was_fit || has_handed_over.load(Ordering::Relaxed);
+        let is_replaced = self.fault.is_some() || self.fitness != Fitness::Proven;
         group.decline_leadership(is_fenced || cannot_append || is_replaced && is_served());
         if transfers {
             let (node, replica) = (Arc::clone(node), Arc::clone(replica));
