@@ -19,11 +19,13 @@ use super::Reconciler;
 use crate::peer::addresses::{any_node_at, peer};
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask;
+use crate::survivors::requests::SOUGHT_WITHIN_NS;
 use crate::survivors::state::Survivor;
 
 /// The pause between two checks. A connection opens in less time, so a node is shown as disconnected after two checks
 /// without a connection.
 const POLL_EVERY: Duration = Duration::from_secs(1);
+const _: () = assert!(2 * POLL_EVERY.as_nanos() < SOUGHT_WITHIN_NS as u128, "an empty node must wait for two requests");
 /// How long the request waits for a connection to be opened.
 const ASKED_FOR: Duration = Duration::from_secs(1);
 

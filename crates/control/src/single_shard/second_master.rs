@@ -24,15 +24,14 @@ use crate::single_shard::join;
 use crate::single_shard::sought::SoughtServer;
 use crate::single_shard::state::PeerAccess;
 use crate::sole_voter;
-use crate::survivors::requests::may_have_remote_peers;
+use crate::survivors::requests::{SOUGHT_WITHIN_NS, may_have_remote_peers};
 use crate::survivors::state::Survivor;
 
 /// For this long after its bootstrap, a server yields to a replica.
 const NEW_FOR_NS: u64 = 30_000_000_000;
-/// How long the other servers take to reach one that has returned empty.
-const FOUND_WITHIN_NS: u64 = 1_000_000_000;
-/// How long they take if one of them has asked for the peer port, and so expects a member at this address.
-const NOTIFIED_WITHIN_NS: u64 = 3_000_000_000;
+/// Within this time another server asks one that has returned empty for its peer port. A server that is asked then waits
+/// for [`SOUGHT_WITHIN_NS`].
+const ASKED_WITHIN_NS: u64 = 1_000_000_000;
 
 /// Whether this server has just started empty, and may be a master whose replicas have not reached it yet. A server
 /// that can have replicas only on its own machine knows whether there are any, and otherwise serves at once.
@@ -44,7 +43,7 @@ pub fn may_have_lost_directory(node: &ControlPlane) -> bool {
     };
     let is_expected = node.survivors.is_expected();
     let is_sought = is_expected || shard.is_sought.load(Ordering::Relaxed);
-    let held_ns = if is_sought { NOTIFIED_WITHIN_NS } else { FOUND_WITHIN_NS };
+    let held_ns = if is_sought { SOUGHT_WITHIN_NS } else { ASKED_WITHIN_NS };
     node.clock.monotonic_ns().saturating_sub(*since_ns) < held_ns
         && shard.conflicts.superseding().is_none()
         && (is_expected || may_have_remote_peers(node))

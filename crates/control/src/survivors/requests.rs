@@ -13,9 +13,9 @@ use crate::peer::request::{ANSWER_WITHIN, ask_each};
 use crate::single_shard::sought;
 use crate::survivors::state::Survivor;
 
-/// How long survivors take to reach a node that has just started. They try every second, and a link backs off for
-/// half a second.
-const FOUND_WITHIN_NS: u64 = 3_000_000_000;
+/// How long survivors take to reach a node that has just started. It covers two of their attempts, and the half second
+/// for which a link backs off.
+pub(crate) const SOUGHT_WITHIN_NS: u64 = 3_000_000_000;
 /// For how long another cluster is reported after its last request.
 const REPORTED_NS: u64 = 5_000_000_000;
 /// The most survivors that a node remembers. One is enough to prevent a bootstrap.
@@ -114,7 +114,7 @@ pub(crate) async fn reachable(node: &ControlPlane, transport: &PeerTransport) ->
 /// Answers [`Request::MayBootstrap`]. A node whose peers must all be on its machine knows at once whether any is left.
 pub(crate) fn answer_bootstrap(node: &ControlPlane) -> Answer {
     let survivors = &node.survivors;
-    let is_new = node.clock.monotonic_ns().saturating_sub(survivors.started_ns) < FOUND_WITHIN_NS;
+    let is_new = node.clock.monotonic_ns().saturating_sub(survivors.started_ns) < SOUGHT_WITHIN_NS;
     let may_be_sought = survivors.is_expected() || may_have_remote_peers(node);
     if is_new && may_be_sought || !survivors.awaited.lock().is_empty() {
         Answer::NotNow
