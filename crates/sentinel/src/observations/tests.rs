@@ -1,3 +1,7 @@
+use adapters::sentinel::Votes;
+
+use super::master::PEER_SENTINEL_DOWN_MS;
+use super::server::DEPOSED_MS;
 use super::*;
 
 const NAME: &str = "mymaster";
