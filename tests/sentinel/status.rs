@@ -235,6 +235,10 @@ fn the_master_that_a_sentinel_port_names_during_a_planned_failover_does_not_lack
     wait_for("three voters", || trio.all_vote().then_some(()));
     let mut sentinels: Vec<Client> = trio.nodes.iter().map(sentinel_port_of).collect();
     let mut servers: Vec<Client> = trio.nodes.iter().map(Server::client).collect();
+    // A server that has just started has yet to hear of the other votes.
+    for sentinel in &mut sentinels {
+        wait_for("a quorum", || sentinel.run("SENTINEL CKQUORUM mymaster").text().starts_with("OK 3").then_some(()));
+    }
     for _ in 0..6 {
         let old = trio.leader();
         sentinel_port_of(&trio.nodes[old]).send(b"SENTINEL FAILOVER mymaster\r\n").expect("it reads");
@@ -242,6 +246,7 @@ fn the_master_that_a_sentinel_port_names_during_a_planned_failover_does_not_lack
         for asked in (0..3).cycle() {
             assert!(Instant::now() < deadline, "no failover");
             let address = sentinels[asked].run("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
+            assert_eq!(address.elements().len(), 2, "{address:?}");
             let is_named = |at: &usize| *at != old && trio.nodes[*at].port.to_string() == address.elements()[1].text();
             let Some(new) = (0..3).find(is_named) else { continue };
             let reply = servers[new].run("SET key value");

@@ -32,7 +32,8 @@ fn a_deleted_user_cannot_create_itself_again() {
 fn a_strict_node_serves_nobody_until_it_has_caught_up() {
     let (nodes, reply) = send_as_deleted_user("acl-strict yes", "CONFIG SET loglevel debug");
     assert!(reply.as_ref().is_none_or(|reply| reply.is_error("CLUSTERDOWN")), "{reply:?}");
-    wait_for("a node that serves", || (nodes.client(2).run("PING").text() == "PONG").then_some(()));
+    // The node closes the connections that have logged in under its outdated users.
+    wait_for("a node that serves", || nodes.ask(2, "PING").filter(|reply| reply.text() == "PONG"));
 }
 
 #[test]
