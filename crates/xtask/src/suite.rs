@@ -4,7 +4,7 @@
 //!
 //! - The *black-box* lane runs jepsen once, and then the ignored tests that start servers. It mostly waits, and its
 //!   tests have deadlines.
-//! - The *background* lane runs the lints, the other ignored tests, and the tests of the development tools. It only
+//! - The *background* lane runs the tests of the development tools, the other ignored tests, and the lints. It only
 //!   computes, and runs at the lowest priority. CI starts it beside `cargo test`, whose tests mostly wait too.
 //!
 //! No failed test is retried. `skips.rs` reports the tests that could not run on this machine.
@@ -158,9 +158,10 @@ impl Suite<'_> {
 
     fn run_background(&self, stages: &mut Stages, output: BorrowedFd<'_>) -> Outcome {
         let commands = [
-            ("lints", verify::lints(self.tree)),
             ("tests of the tools", self.tests("default", TOOLS, cores())),
             ("other ignored tests", self.tests("only", &format!("not {BLACK_BOX}"), cores())),
+            // LAST, because clippy holds Cargo's lock, which the other lane needs for its start.
+            ("lints", verify::lints(self.tree)),
         ];
         let output = || output.try_clone_to_owned().map_err(|error| Error::Failed(format!("the output: {error}")));
         for (name, command) in commands {

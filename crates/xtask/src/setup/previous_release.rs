@@ -1,11 +1,10 @@
 //! Builds the server of Cairn's previous release from its commit, for the tests of upgrades.
 //!
-//! It keeps its own lock file, so that the tests also mix two versions of openraft. It gets today's profile, which
-//! builds sooner.
+//! It keeps its own lock file, so that the tests also mix two versions of openraft. Nothing is optimised, because
+//! only a few tests run it.
 
 use std::fs;
 use std::io;
-use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 
@@ -36,7 +35,7 @@ pub(crate) fn build(tree: &Tree) -> Outcome {
     fs::create_dir_all(&source).map_err(failed)?;
     expect_success(git(tree).args(["archive", "--output"]).arg(&archive).arg(COMMIT))?;
     expect_success(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&source))?;
-    copy_profile(tree.root(), &source).map_err(failed)?;
+    drop_optimisation(&source).map_err(failed)?;
     let mut build = tree.cargo(["build", "--locked", "--bin", "cairn-server", "--manifest-path"]);
     let target = home.join("target");
     build.arg(source.join("Cargo.toml")).env("CARGO_INCREMENTAL", "0").env("CARGO_TARGET_DIR", &target);
@@ -52,15 +51,11 @@ fn git(tree: &Tree) -> Command {
     git
 }
 
-fn copy_profile(today: &Path, source: &Path) -> io::Result<()> {
-    let current = fs::read_to_string(today.join("Cargo.toml"))?;
+/// Replaces the profile of the tests in the manifest of `source`.
+fn drop_optimisation(source: &Path) -> io::Result<()> {
     let mut manifest = fs::read_to_string(source.join("Cargo.toml"))?;
-    manifest.replace_range(test_profile(&manifest), &current[test_profile(&current)]);
-    fs::write(source.join("Cargo.toml"), manifest)
-}
-
-/// Where a manifest has the profile of the tests.
-fn test_profile(manifest: &str) -> Range<usize> {
     let start = |table| manifest.find(table).expect("each release has both tables");
-    start("\n[profile.dev]")..start("\n[profile.release]")
+    let profile = start("\n[profile.dev]")..start("\n[profile.release]");
+    manifest.replace_range(profile, "\n[profile.dev]\ndebug = false\n");
+    fs::write(source.join("Cargo.toml"), manifest)
 }
