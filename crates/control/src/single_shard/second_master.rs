@@ -29,8 +29,7 @@ use crate::survivors::state::Survivor;
 
 /// For this long after its bootstrap, a server yields to a replica.
 const NEW_FOR_NS: u64 = 30_000_000_000;
-/// Within this time another server asks one that has returned empty for its peer port. A server that is asked then waits
-/// for [`SOUGHT_WITHIN_NS`].
+/// How long an empty server waits for a former peer to contact it. Once it knows of one, [`SOUGHT_WITHIN_NS`] applies.
 const ASKED_WITHIN_NS: u64 = 1_000_000_000;
 
 /// Whether this server has just started empty, and may be a master whose replicas have not reached it yet. A server

@@ -51,7 +51,7 @@ fn git(tree: &Tree) -> Command {
     git
 }
 
-/// Replaces the profile of the tests in the manifest of `source`.
+/// Removes all optimisation from the `dev` profile in the manifest of `source`.
 fn drop_optimisation(source: &Path) -> io::Result<()> {
     let mut manifest = fs::read_to_string(source.join("Cargo.toml"))?;
     let start = |table| manifest.find(table).expect("each release has both tables");
