@@ -88,3 +88,10 @@ pub struct Replica {
     /// [`Standing::Absent`].
     pub wanted: Standing,
 }
+
+impl Replica {
+    /// Whether the replica votes, and is not about to lose its vote.
+    pub fn stays_voter(&self) -> bool {
+        (self.is, self.wanted) == (Standing::Voter, Standing::Voter)
+    }
+}

@@ -254,10 +254,9 @@ impl Topology {
     /// How many shards with slots have fewer voters than the replication factor. A voter does not count if it is about
     /// to be removed (as after CLUSTER FORGET), or if `participates` returns false for it.
     pub fn underreplicated_shards(&self, participates: impl Fn(ShardId, &Replica) -> bool) -> usize {
-        let stays = |replica: &Replica| (replica.is, replica.wanted) == (Standing::Voter, Standing::Voter);
         let factor = usize::from(self.replication_factor);
         let lacks_one = |(id, shard): &(&ShardId, &Shard)| {
-            let voters = shard.replicas.iter().filter(|replica| stays(replica) && participates(**id, replica));
+            let voters = shard.replicas.iter().filter(|replica| replica.stays_voter() && participates(**id, replica));
             !shard.slots.is_empty() && voters.count() < factor
         };
         self.shards.iter().filter(lacks_one).count()

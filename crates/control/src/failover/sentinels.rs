@@ -215,7 +215,7 @@ fn leader_and_successor(node: &ControlPlane, shard: ShardId) -> Option<(raft::Pe
     let leader = routes.view()?.leader(shard)?.node;
     let is_fit = |replica: &&topology::Replica| {
         !replica.hidden
-            && (replica.is, replica.wanted) == (Standing::Voter, Standing::Voter)
+            && replica.stays_voter()
             && replica.node != leader
             && is_promotable(node, GroupId(shard.0), NodeId(replica.node.0))
             && cluster.overlay.lock().mark_of(replica.node) == Mark::Live

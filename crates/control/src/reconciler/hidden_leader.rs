@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft::{GroupId, ReplicaId};
-use topology::{Change, Mark, NodeId, Replica, Shard, ShardId, Standing, Topology};
+use topology::{Change, Mark, NodeId, Replica, Shard, ShardId, Topology};
 
 use super::leader_transfer::ask_for_transfer;
 use crate::cluster::Cluster;
@@ -58,9 +58,7 @@ struct Transfer {
 /// Plans a transfer for each shard with slots that `leader` leads with a hidden replica, if another voter is live.
 fn transfers(cluster: &Cluster, topology: &Topology, leader: NodeId) -> Vec<Transfer> {
     let is_successor = |replica: &&Replica| {
-        replica.node != leader
-            && (replica.is, replica.wanted) == (Standing::Voter, Standing::Voter)
-            && cluster.overlay.lock().mark_of(replica.node) == Mark::Live
+        replica.node != leader && replica.stays_voter() && cluster.overlay.lock().mark_of(replica.node) == Mark::Live
     };
     let plan = |(id, shard): (&ShardId, &Shard)| {
         let is_hidden = !shard.slots.is_empty() && shard.replica_on(leader)?.hidden;
