@@ -275,34 +275,40 @@ pub(crate) fn certificate_seconds(node: &Service) -> Option<u64> {
 }
 
 fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
-    const REPLACE: &str = "repair the disk; otherwise stop the node once `ok-to-stop` agrees, and start it with an empty dir. If it has no replicas, keep the dir";
+    let or_start_empty = |repair: &str| {
+        format!(
+            "{repair}; otherwise stop the node once `ok-to-stop` agrees, and start it with an empty dir. If it has no \
+             replicas, keep the dir"
+        )
+    };
     let (text, advice) = match fault {
-        DiskFault::Stalled => ("has a disk that does not answer".to_owned(), REPLACE),
+        DiskFault::Stalled => ("has a disk that does not answer".to_owned(), or_start_empty("repair the disk")),
         DiskFault::Unwritable(why) => (
             format!("cannot write to its data directory: {why}"),
-            "free space or inodes, or repair the disk or the permissions; otherwise stop the node once `ok-to-stop` agrees, and start it \
-             with an empty dir. If it has no replicas, keep the dir",
+            or_start_empty("free space or inodes, or repair the disk or the permissions"),
         ),
         DiskFault::Damaged(why) => (
             format!("could not start again, because {why}"),
             "start the node with an empty dir once `ok-to-stop` agrees; if no other node has a sound copy, first save its \
-             data with `cairn-admin backup`. Then check the disk",
+             data with `cairn-admin backup`. Then check the disk"
+                .to_owned(),
         ),
         DiskFault::Unverified(why) => (
             format!(
                 "may not start again: another program may have changed raft/db, and no copy can verify that: {why}"
             ),
-            "free space for a copy of raft/db, and the node verifies it by itself; otherwise stop the node once `ok-to-stop` agrees, \
-             and start it with an empty dir. If it has no replicas, keep the dir",
+            or_start_empty("remove that cause, such as a lack of space for a copy, and the node verifies raft/db by itself"),
         ),
         DiskFault::Moved(path) => (
             format!("has lost {path}, which was moved, replaced or deleted"),
-            "keep the node running, and put it back; a copy will not do. Otherwise run `cairn-admin replace`, or start the node with an empty dir once `ok-to-stop` agrees; if no other node has a sound copy, \
-             first copy its data to another server with `cairn-admin import`. SIGTERM saves its keys",
+            "keep the node running, and put it back; a copy will not do. Otherwise run `cairn-admin replace`, or start the \
+             node with an empty dir once `ok-to-stop` agrees; if no other node has a sound copy, first copy its data to \
+             another server with `cairn-admin import`. SIGTERM saves its keys"
+                .to_owned(),
         ),
     };
     let still_serves = matches!(fault, DiskFault::Unwritable(_) | DiskFault::Unverified(_));
-    Problem { is_outage: leads && !still_serves, ..problem("disk", text, advice) }
+    Problem { is_outage: leads && !still_serves, ..problem("disk", text, &advice) }
 }
 
 fn of_replica(replica: &Arc<Replica>) -> Option<Problem> {
