@@ -42,6 +42,7 @@ fn the_artifacts_have_the_names_and_files_that_installers_expect() {
     };
     let url = binstall_setting(&tree, "pkg-url");
     let archive = url.strip_prefix(&format!("{{ repo }}/releases/download/v{VERSION}/")).unwrap();
+    assert_eq!(archive, format!("cairn-{VERSION}-{ARCH}.tar.gz"), "scripts of users expect this name");
     let in_archive = shell(&format!("tar -tf {archive}"));
     let in_package = shell(&format!("dpkg-deb --contents cairn_{VERSION}-1_*.deb"));
     shell(&format!("\"$TOOLS/pip\" install --no-index --target installed cairn_server-{VERSION}-*-manylinux*.whl"));
@@ -63,5 +64,5 @@ fn binstall_setting(tree: &Tree, key: &str) -> String {
         .trim_matches('"')
         .replace("{ name }", "cairn")
         .replace("{ version }", VERSION)
-        .replace("{ target }", &format!("{ARCH}-unknown-linux-gnu"))
+        .replace("{ target-arch }", ARCH)
 }
