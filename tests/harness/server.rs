@@ -28,6 +28,9 @@ pub(crate) const CAIRN: &str = env!("CARGO_BIN_EXE_cairn-server");
 /// this mode.
 pub(crate) const POWER_CUT: &str = "cairn-server that loses its power";
 
+/// The normal server, whose allocator takes a day to return freed pages by itself.
+pub(crate) const KEEPING_PAGES: &str = "cairn-server that keeps freed pages";
+
 /// The normal server under `ulimit -v` of 768 MiB.
 pub(crate) const UNDER_ADDRESS_LIMIT: &str = "cairn-server under an address limit";
 /// The normal server under `ulimit -f` of 64 MiB.
@@ -296,7 +299,7 @@ pub(crate) fn command(program: &str, port: u16, directory: &Directory, arguments
         shell
     };
     let mut command = match program {
-        CAIRN | POWER_CUT => Command::new(CAIRN),
+        CAIRN | POWER_CUT | KEEPING_PAGES => Command::new(CAIRN),
         UNDER_LARGE_RLIMIT => under("-d 16777216"),
         UNDER_RLIMIT => under("-d 1048576"),
         UNDER_MEDIUM_RLIMIT => under("-d 524288"),
@@ -313,6 +316,9 @@ pub(crate) fn command(program: &str, port: u16, directory: &Directory, arguments
     if program == POWER_CUT {
         const { assert!(cfg!(debug_assertions), "only a build with debug assertions can lose what was not synced") };
         command.env("CAIRN_TEST_POWER_CUT", "1");
+    }
+    if program == KEEPING_PAGES {
+        command.env("_RJEM_MALLOC_CONF", "dirty_decay_ms:86400000");
     }
     command.args(Some(directory.join(FILE)).filter(|file| file.exists()));
     command.args(["--port", &port.to_string(), "--dir"]).arg(directory.join("data")).args(arguments);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::harness::server::KEEPING_PAGES;
 use crate::harness::wire::encode;
 use crate::harness::{Client, Server, Value, wait_for};
 
@@ -143,7 +144,7 @@ fn compare_with_allocator(shapes: impl Iterator<Item = Shape>) {
 
 #[test]
 fn memory_purge_gives_unused_pages_back() {
-    let server = Server::start(&["--appendonly", "yes", "--appendfsync", "no", "--save", ""]);
+    let server = Server::start_program(KEEPING_PAGES, &["--appendonly", "yes", "--appendfsync", "no", "--save", ""]);
     let mut client = server.client();
     // Several purges at once must leave the arenas as they were.
     let purge = encode(&[b"MEMORY", b"PURGE"]).repeat(500);
@@ -152,16 +153,15 @@ fn memory_purge_gives_unused_pages_back() {
     for client in &mut clients {
         (0..500).for_each(|_| assert_eq!(client.reply().expect("the server answers"), Value::ok()));
     }
-    let value = "x".repeat(1000);
+    let (empty, value) = (allocated(&server, &mut client), "x".repeat(1000));
     let kept = |server: &Server| server.info("allocator_rss_bytes").parse::<i64>().expect("a number");
-    // A snapshot may free more pages right after the purge. Without a purge no round sees such a drop.
-    wait_for("a purge that returns three quarters of the kept pages", || {
-        run(&mut client, (0..60_000).map(|number| format!("SET key:{number} {value}")));
-        assert_eq!(client.run("FLUSHALL SYNC"), Value::ok());
-        allocated(&server, &mut client);
-        // The allocator keeps freed pages for ten seconds.
-        let before = kept(&server);
-        assert_eq!(client.run("MEMORY PURGE"), Value::ok());
-        (before > 20 << 20 && kept(&server) < before / 4).then_some(())
-    });
+    run(&mut client, (0..60_000).map(|number| format!("SET key:{number} {value}")));
+    assert_eq!(client.run("FLUSHALL SYNC"), Value::ok());
+    // The log and a running snapshot hold the values until a snapshot of the empty database is complete.
+    let has_freed = || (allocated(&server, &mut client) < empty + (8 << 20)).then_some(());
+    wait_for("the values to be freed", has_freed);
+    let before = kept(&server);
+    assert_eq!(client.run("MEMORY PURGE"), Value::ok());
+    let after = kept(&server);
+    assert!(before > 20 << 20 && after < before / 4, "{before} bytes before the purge, {after} after it");
 }
