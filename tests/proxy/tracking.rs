@@ -78,26 +78,28 @@ fn every_mode_covers_all_shards() {
 fn noloop_omits_only_the_clients_own_writes() {
     let (nodes, sidecar) = cluster_with_sidecar(&[]);
     let mut writer = proxied(&nodes.list[1]);
-    for (port, options) in [(nodes.proxy_port(0), "NOLOOP"), (sidecar.port, "NOLOOP"), (sidecar.port, "NOLOOP BCAST")] {
-        set_all(&mut writer, "own", "0");
+    let rounds = [(nodes.proxy_port(0), "NOLOOP"), (sidecar.port, "NOLOOP"), (sidecar.port, "NOLOOP BCAST")];
+    for (round, (port, options)) in rounds.into_iter().enumerate() {
+        // Each round has new keys, because a node may still report a write from just before a client's read.
+        let (own, end) = (format!("own{round}"), format!("end{round}"));
+        let [a, b, c] = KEYS.map(|key| format!("{key}{own}"));
         let (mut client, mut neighbour) = (tracker(port, options), tracker(port, ""));
         for reader in [&mut client, &mut neighbour] {
             check(
                 reader,
-                &["MGET {a}own {b}own {c}own => [0 0 0]", "MGET {a}end {b}end {c}end => [(nil) (nil) (nil)]"],
+                &[&own, &end].map(|name| format!("MGET {{a}}{name} {{b}}{name} {{c}}{name} => [(nil) (nil) (nil)]")),
             );
         }
-        set_all(&mut client, "own", "1");
-        expect_each(&mut neighbour, "[invalidate [{}own]]");
-        check(&mut client, &["MSET {a}own 2 {b}own 2 {c}own 2 => OK"]);
-        check(&mut client, &[r#"EVAL "return redis.call('INCR', KEYS[1])" 1 {a}own => 3"#]);
-        check(&mut client, &["MGET {a}own {b}own {c}own => [3 2 2]"]);
+        set_all(&mut client, &own, "1");
+        expect_each(&mut neighbour, &format!("[invalidate [{{}}{own}]]"));
+        check(&mut client, &[format!("MSET {a} 2 {b} 2 {c} 2 => OK")]);
+        check(&mut client, &[format!(r#"EVAL "return redis.call('INCR', KEYS[1])" 1 {a} => 3"#)]);
+        check(&mut client, &[format!("MGET {a} {b} {c} => [3 2 2]")]);
         // Each shard reports these keys after the earlier writes.
-        set_all(&mut writer, "end", "1");
-        expect_each(&mut client, "[invalidate [{}end]]");
-        set_all(&mut writer, "own", "4");
-        expect_each(&mut client, "[invalidate [{}own]]");
-        check(&mut writer, &["DEL {a}end {b}end {c}end => 3"]);
+        set_all(&mut writer, &end, "1");
+        expect_each(&mut client, &format!("[invalidate [{{}}{end}]]"));
+        set_all(&mut writer, &own, "4");
+        expect_each(&mut client, &format!("[invalidate [{{}}{own}]]"));
     }
 }
 
