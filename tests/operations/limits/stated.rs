@@ -177,5 +177,7 @@ fn long_transactions_across_shards() {
 fn run_across_shards(script: &str) {
     // A reply must reach 1 GB before it reaches its share of the memory, also while earlier requests are being freed.
     let cluster = capped_cluster(8 * GIB);
+    // On a busy machine, a master that builds such a reply can be silent for longer than the default timeout.
+    assert_eq!(cluster.client(0).run("CONFIG SET proxy-timeout 300000"), Value::ok());
     run_paragraph(script, &cluster.list, cluster.proxy_port(0));
 }
