@@ -123,22 +123,28 @@ impl World {
     pub(crate) fn converge_with(&mut self, liveness: &Liveness) {
         for round in 0.. {
             assert!(round < 100, "it does not converge");
-            let mut drawn = self.drawn;
-            let mut draw = || {
-                drawn += 1;
-                ReplicaId(drawn)
-            };
-            let planned = plan(&self.topology, liveness, QUIET_MS, &mut draw);
-            self.drawn = drawn;
-            for changes in &planned {
-                self.topology.apply_all(changes).unwrap_or_else(|refusal| panic!("{changes:?}: {refusal}"));
-            }
-            let again = plan(&self.topology, liveness, QUIET_MS, &mut || panic!("it places again"));
-            assert!(again.is_empty(), "a plan is done at once, but then {again:?}");
-            if !self.lead() && planned.is_empty() {
+            let has_planned = self.plan(liveness);
+            if !self.lead() && !has_planned {
                 return;
             }
         }
+    }
+
+    /// Plans changes once, before any leader acts on them. Returns whether there were any.
+    pub(crate) fn plan(&mut self, liveness: &Liveness) -> bool {
+        let mut drawn = self.drawn;
+        let mut draw = || {
+            drawn += 1;
+            ReplicaId(drawn)
+        };
+        let planned = plan(&self.topology, liveness, QUIET_MS, &mut draw);
+        self.drawn = drawn;
+        for changes in &planned {
+            self.topology.apply_all(changes).unwrap_or_else(|refusal| panic!("{changes:?}: {refusal}"));
+        }
+        let again = plan(&self.topology, liveness, QUIET_MS, &mut || panic!("it places again"));
+        assert!(again.is_empty(), "a plan is done at once, but then {again:?}");
+        !planned.is_empty()
     }
 
     /// Lets the leader of each group with a live majority carry out its next membership changes. Returns whether there

@@ -6,20 +6,21 @@
 //! are broken in this order:
 //!
 //! 1. Home replicas come first: voters that are not lost (see below), and then non-voters on live nodes.
-//! 2. Voters that are hidden from clients and not lost come next.
+//! 2. Hidden replicas come next, in the same order.
 //! 3. Nodes that hold no replica of the group come last. Among them, those with the fewest replicas are preferred.
 //!
 //! A voter is *lost* if its node has been silent for `cluster-voter-replace-after-ms`, or is draining. Lost voters are
 //! picked if there are too few others, because a voter that may come back is better than none. A live node that is
 //! only drained comes first among them. A node that is being removed does not come back, so each group gets only as many
-//! voters as it will have without that node.
+//! voters as it will have without that node. A voter stays a candidate until it has really lost its vote, so that it is
+//! picked again if its successor falls silent. Otherwise three voters would shrink to one.
 //!
 //! If all nodes whose home is a shard are draining, the live ones are not lost: they serve the shard's slots until the
 //! slots have migrated.
 //!
-//! A replica that is not picked becomes a learner if it is a home replica, and is removed if it is hidden from clients.
-//! The group's leader makes these changes with [`next_step`](crate::next_step), so no replica is removed before its
-//! successor has caught up.
+//! A replica that is not picked becomes a learner. The group's leader makes these changes with
+//! [`next_step`](crate::next_step), so no voter loses its vote before its successor has caught up. A removal cannot be
+//! revoked, so a hidden learner is removed only when the shard has all its voters, and none of them is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -101,7 +102,7 @@ pub fn release(topology: &Topology, liveness: &Liveness, node: NodeId) -> Vec<Ve
         others.retain(|candidate| candidate.replica.is_some_and(is_fit));
         let voters_now = replicas.iter().filter(|replica| replica.wanted == Standing::Voter).count();
         let voters = best(others, voters_now).iter().filter_map(Candidate::id).collect();
-        commands.push(wants(group, replicas, &voters));
+        commands.push(wants(group, replicas, &voters, HiddenCopies::Keep));
     }
     commands.retain(|changes| !changes.is_empty());
     commands
@@ -127,7 +128,7 @@ pub fn promote(topology: &Topology, node: NodeId) -> Vec<Change> {
         Candidate { rank: Rank::HomeVoter, node, location, replica: Some(replica), is_new: (true, true), load: 0 };
     let mut chosen = vec![promoted];
     spread(&mut chosen, voters, total);
-    wants(Group::Shard(id), &shard.replicas, &chosen.iter().filter_map(Candidate::id).collect())
+    wants(Group::Shard(id), &shard.replicas, &chosen.iter().filter_map(Candidate::id).collect(), HiddenCopies::Keep)
 }
 
 /// How many replicas of shards each node holds.
@@ -161,11 +162,22 @@ enum Rank {
     HomeVoter,
     Home,
     HiddenVoter,
+    Hidden,
     /// The node holds no replica of the group.
     Free,
     /// A voter on a live node that is draining, and stays a member.
     DrainingVoter,
     LostVoter,
+    /// A replica that was about to become a voter when its node fell silent. While it is picked, the group waits for it
+    /// and keeps its voters.
+    SilentSuccessor,
+}
+
+/// What becomes of the hidden replicas that are not picked as voters.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HiddenCopies {
+    Keep,
+    Remove,
 }
 
 /// A node that could be a voter in a Raft group.
@@ -187,6 +199,11 @@ impl Candidate<'_> {
     fn id(&self) -> Option<ReplicaId> {
         self.replica.map(|replica| replica.id)
     }
+
+    /// Whether the candidate votes already, and is neither lost nor draining.
+    fn is_sound_voter(&self) -> bool {
+        self.rank < Rank::DrainingVoter && self.replica.is_some_and(|replica| replica.is == Standing::Voter)
+    }
 }
 
 impl<'a> Planner<'a> {
@@ -197,23 +214,28 @@ impl<'a> Planner<'a> {
 
     /// Ranks a replica as a possible voter. Returns `None` if it is not suitable.
     fn rank(&self, replica: &Replica) -> Option<Rank> {
-        let is_lost = self.liveness.is_lost(replica.node, self.topology.voter_replace_after_ms());
-        let is_live = self.liveness.is_live(replica.node);
-        let must_serve = self.is_emptying && !replica.hidden && is_live;
-        let is_lost = is_lost || self.respects_drains && self.topology.is_draining(replica.node) && !must_serve;
         if replica.wanted == Standing::Absent {
             return None;
         }
+        let is_live = self.liveness.is_live(replica.node);
+        let must_serve = self.is_emptying && !replica.hidden && is_live;
+        let is_draining = self.respects_drains && self.topology.is_draining(replica.node) && !must_serve;
+        let is_lost = is_draining || self.liveness.is_lost(replica.node, self.topology.voter_replace_after_ms());
+        let (is_voter, is_wanted) = (replica.is == Standing::Voter, replica.wanted == Standing::Voter);
         // A replica that is not a voter yet is useless while its node is unreachable.
-        let votes = replica.wanted == Standing::Voter && (replica.is == Standing::Voter || is_live);
+        if !is_lost && (is_live || is_voter && is_wanted) {
+            return Some(match (replica.hidden, is_wanted) {
+                (false, true) => Rank::HomeVoter,
+                (false, false) => Rank::Home,
+                (true, true) => Rank::HiddenVoter,
+                (true, false) => Rank::Hidden,
+            });
+        }
         let stays = is_live && !self.topology.is_being_removed(replica.node);
-        match (replica.hidden, votes) {
-            _ if is_lost && (replica.is != Standing::Voter || !votes) => None,
-            _ if is_lost => Some(if stays { Rank::DrainingVoter } else { Rank::LostVoter }),
-            (false, true) => Some(Rank::HomeVoter),
-            (false, false) => is_live.then_some(Rank::Home),
-            (true, true) => Some(Rank::HiddenVoter),
-            (true, false) => None,
+        match (is_voter, is_wanted && !is_draining) {
+            (true, _) => Some(if stays { Rank::DrainingVoter } else { Rank::LostVoter }),
+            (false, true) => Some(Rank::SilentSuccessor),
+            (false, false) => None,
         }
     }
 
@@ -267,7 +289,7 @@ impl<'a> Planner<'a> {
             chosen.truncate(3);
         }
         let voters = chosen.iter().filter_map(Candidate::id).collect();
-        wants(Group::Meta, self.topology.meta(), &voters)
+        wants(Group::Meta, self.topology.meta(), &voters, HiddenCopies::Keep)
     }
 
     fn shard(&mut self, id: ShardId, shard: &Shard, draw: &mut dyn FnMut() -> ReplicaId) -> Vec<Change> {
@@ -282,6 +304,8 @@ impl<'a> Planner<'a> {
             return Vec::new();
         }
         let chosen = best(candidates, wanted);
+        let is_whole = chosen.len() == odd(wanted) && chosen.iter().all(Candidate::is_sound_voter);
+        let hidden = if is_whole { HiddenCopies::Remove } else { HiddenCopies::Keep };
         let mut voters: BTreeSet<ReplicaId> = chosen.iter().filter_map(Candidate::id).collect();
         let mut changes = Vec::new();
         for Candidate { node, .. } in chosen.into_iter().filter(|candidate| candidate.replica.is_none()) {
@@ -290,19 +314,19 @@ impl<'a> Planner<'a> {
             changes.push(Change::Place { shard: id, node, replica, hidden: true, wanted: Standing::Voter });
             voters.insert(replica);
         }
-        changes.extend(wants(Group::Shard(id), &shard.replicas, &voters));
+        changes.extend(wants(Group::Shard(id), &shard.replicas, &voters, hidden));
         changes
     }
 }
 
 /// Picks an odd number of voters from the candidates, at most `wanted`.
-fn best(candidates: Vec<Candidate<'_>>, wanted: usize) -> Vec<Candidate<'_>> {
-    let (lost, others): (Vec<_>, _) = candidates.into_iter().partition(|candidate| candidate.rank == Rank::LostVoter);
-    let (draining, fit) = others.into_iter().partition(|candidate| candidate.rank == Rank::DrainingVoter);
+fn best(mut candidates: Vec<Candidate<'_>>, wanted: usize) -> Vec<Candidate<'_>> {
     let mut chosen = Vec::with_capacity(wanted);
-    spread(&mut chosen, fit, wanted);
-    spread(&mut chosen, draining, wanted);
-    spread(&mut chosen, lost, wanted);
+    for worst in [Rank::Free, Rank::DrainingVoter, Rank::LostVoter] {
+        spread(&mut chosen, candidates.extract_if(.., |candidate| candidate.rank <= worst).collect(), wanted);
+    }
+    // Only silent successors are left. Waiting for one is better than a single voter, but not better than three.
+    spread(&mut chosen, candidates, wanted.min(3));
     chosen.truncate(odd(chosen.len()));
     chosen
 }
@@ -332,7 +356,7 @@ const fn odd(count: usize) -> usize {
 }
 
 /// Builds the changes that make exactly the replicas in `voters` the desired voters of the group.
-fn wants(group: Group, replicas: &[Replica], voters: &BTreeSet<ReplicaId>) -> Vec<Change> {
+fn wants(group: Group, replicas: &[Replica], voters: &BTreeSet<ReplicaId>, hidden: HiddenCopies) -> Vec<Change> {
     // Without any suitable voter nothing is changed.
     if voters.is_empty() {
         return Vec::new();
@@ -341,7 +365,9 @@ fn wants(group: Group, replicas: &[Replica], voters: &BTreeSet<ReplicaId>) -> Ve
     for replica in replicas.iter().filter(|replica| replica.wanted != Standing::Absent) {
         let wanted = match replica {
             _ if voters.contains(&replica.id) => Standing::Voter,
-            _ if replica.hidden => Standing::Absent,
+            _ if replica.hidden && (hidden == HiddenCopies::Remove || replica.is == Standing::Absent) => {
+                Standing::Absent
+            }
             _ => Standing::Learner,
         };
         if wanted != replica.wanted {
@@ -351,5 +377,7 @@ fn wants(group: Group, replicas: &[Replica], voters: &BTreeSet<ReplicaId>) -> Ve
     changes
 }
 
+#[cfg(test)]
+mod interruptions;
 #[cfg(test)]
 mod tests;
