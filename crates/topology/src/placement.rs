@@ -168,9 +168,9 @@ enum Rank {
     /// A voter on a live node that is draining, and stays a member.
     DrainingVoter,
     LostVoter,
-    /// A replica that was about to become a voter when its node fell silent. While it is picked, the group waits for it
-    /// and keeps its voters.
-    SilentSuccessor,
+    /// A replica on a silent node that is about to gain or to lose its vote. While it is picked, the group keeps its
+    /// voters.
+    SilentInChange,
 }
 
 /// What becomes of the hidden replicas that are not picked as voters.
@@ -232,10 +232,11 @@ impl<'a> Planner<'a> {
             });
         }
         let stays = is_live && !self.topology.is_being_removed(replica.node);
-        match (is_voter, is_wanted && !is_draining) {
-            (true, _) => Some(if stays { Rank::DrainingVoter } else { Rank::LostVoter }),
-            (false, true) => Some(Rank::SilentSuccessor),
-            (false, false) => None,
+        match is_voter {
+            true if stays => Some(Rank::DrainingVoter),
+            true if is_wanted || is_live => Some(Rank::LostVoter),
+            true => Some(Rank::SilentInChange),
+            false => (is_wanted && !is_draining).then_some(Rank::SilentInChange),
         }
     }
 
@@ -278,7 +279,13 @@ impl<'a> Planner<'a> {
             (_, 0..5) => 3,
             _ => 5,
         };
-        let candidates = self.ranked(self.topology.meta(), None);
+        let mut candidates = self.ranked(self.topology.meta(), None);
+        // A voter that is demoted without a successor has asked for that, because it has lost entries. It is silent until
+        // it has restarted as a learner.
+        let is_successor = |replica: &Replica| replica.wanted == Standing::Voter && replica.is != Standing::Voter;
+        if !self.topology.meta().iter().any(is_successor) {
+            candidates.retain(|candidate| candidate.rank != Rank::SilentInChange);
+        }
         if self.may_need_draining_voter(&candidates, wanted.min(3)) {
             return Vec::new();
         }
@@ -325,7 +332,7 @@ fn best(mut candidates: Vec<Candidate<'_>>, wanted: usize) -> Vec<Candidate<'_>>
     for worst in [Rank::Free, Rank::DrainingVoter, Rank::LostVoter] {
         spread(&mut chosen, candidates.extract_if(.., |candidate| candidate.rank <= worst).collect(), wanted);
     }
-    // Only silent successors are left. Waiting for one is better than a single voter, but not better than three.
+    // A silent replica whose role is changing is better than a single voter, but not better than three.
     spread(&mut chosen, candidates, wanted.min(3));
     chosen.truncate(odd(chosen.len()));
     chosen

@@ -70,6 +70,17 @@ fn a_node_that_falls_silent_while_its_replica_is_renewed_costs_no_other_voter() 
 }
 
 #[test]
+fn a_silent_voter_of_the_metadata_group_can_give_up_its_vote() {
+    let mut world = World::create(3, 0);
+    world.converge();
+    let replica = world.topology.meta().iter().find(|replica| replica.node == node(3)).unwrap().id;
+    world.dead.insert(node(3));
+    world.apply(&Change::Want { group: Group::Meta, replica, wanted: Standing::Learner });
+    world.converge();
+    assert!(!world.voters(Group::Meta).contains(&node(3)));
+}
+
+#[test]
 fn the_survivor_of_a_recovery_keeps_its_copy_while_the_shard_lacks_voters() {
     let mut world = World::create(3, 0);
     world.converge();
