@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
@@ -306,11 +306,16 @@ fn a_replica_without_descriptors_is_reported_before_a_client_connects() {
     admin.await_well();
 }
 
+/// Deletes a directory of a running server, which may create a file in it at the same moment.
+fn remove_in_use(directory: &Path) {
+    wait_for("the removal", || fs::remove_dir_all(directory).ok());
+}
+
 #[test]
 fn a_lone_server_without_its_directory_refuses_writes() {
     let (server, admin) = alone("");
     assert_eq!(server.client().run("SET key 1"), Value::ok());
-    fs::remove_dir_all(data(&server)).unwrap();
+    remove_in_use(&data(&server));
     admin.await_status(6, "was moved, replaced or deleted");
     wait_for("a refusal", || server.client().run("SET key 1").is_error("MISCONF The files").then_some(()));
     assert_eq!(server.client().run("GET key").text(), "1");
@@ -325,7 +330,7 @@ fn no_advice_discards_a_last_copy_that_is_only_in_memory() {
     trio.others(survivor).into_iter().for_each(|other| trio.nodes[other].kill());
     let server = &mut trio.nodes[survivor];
     let admin = Admin::of([&*server]);
-    fs::remove_dir_all(data(server).join("journal")).unwrap();
+    remove_in_use(&data(server).join("journal"));
     let is_refused = || admin.run("ok-to-stop").1.contains("the last copy").then_some(());
     wait_for("a refusal to stop", is_refused);
     admin.await_status(6, "has lost its majority");
@@ -349,7 +354,7 @@ fn nodes_that_have_all_lost_their_files_save_their_keys_when_they_stop_together(
     let (mut trio, _) = trio();
     let leader = trio.leader();
     assert_eq!(trio.nodes[leader].client().run("SET key precious"), Value::ok());
-    trio.nodes.iter().for_each(|server| fs::remove_dir_all(data(server).join("journal")).unwrap());
+    trio.nodes.iter().for_each(|server| remove_in_use(&data(server).join("journal")));
     trio.nodes.iter_mut().for_each(|server| server.process().signal(Signal::TERM));
     trio.nodes.iter_mut().for_each(|server| _ = server.process().end());
     assert!(has_rescued(&trio.nodes[leader], b"precious"));
