@@ -138,6 +138,60 @@ fn lost_nodes_save_the_writes_that_they_have_taken_without_the_survivor() {
     admin.await_well();
 }
 
+/// Recovers a cluster of three on its last node, which takes writes and then dies too.
+fn abandoned_recovery() -> Nodes {
+    let mut nodes = Nodes::create_with(3, 0, &DIRECTIVES);
+    let admin = Admin::of(&nodes.list[2..]);
+    admin.await_well();
+    nodes.list[..2].iter_mut().for_each(Server::kill);
+    admin.await_status(6, "`cairn-admin recover`");
+    admin.does("recover --force");
+    set_all(&nodes, &[2], "abandoned");
+    nodes.list[2].kill();
+    nodes
+}
+
+/// Starts the survivor of the abandoned recovery, which must exit for this reason without serving.
+fn assert_refuses_to_start(survivor: &mut Server, reason: &str) {
+    let starts = |survivor: &mut Server| survivor.process().output().matches("holding a replica").count();
+    let before = starts(survivor);
+    survivor.relaunch();
+    assert!(!survivor.process().end().success());
+    assert!(survivor.process().output().contains(reason));
+    assert_eq!(starts(survivor), before);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_survivor_of_a_recovery_does_not_start_beside_a_second_recovery() {
+    let mut nodes = abandoned_recovery();
+    nodes.list[0].relaunch();
+    wait_for("a node that answers", || answers(nodes.list[0].port).then_some(()));
+    let admin = Admin::of(&nodes.list[..1]);
+    admin.await_status(6, "`cairn-admin recover`");
+    wait_for("a second recovery", || (admin.run("recover --force").0 == 0).then_some(()));
+    set_all(&nodes, &[0], "second");
+    assert_refuses_to_start(&mut nodes.list[2], "belongs to another recovery");
+    assert_eq!(count(&nodes, &[0], "second"), KEYS);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_survivor_of_a_recovery_does_not_start_once_the_lost_nodes_have_replaced_it() {
+    let mut nodes = abandoned_recovery();
+    nodes.list[..2].iter_mut().for_each(Server::relaunch);
+    set_all(&nodes, &[0, 1], "continued");
+    nodes.add();
+    wait_for("a new node", || answers(nodes.list[3].port).then_some(()));
+    let admin = Admin::of(&nodes.list[..2]);
+    let replace = format!("replace {} {}", address(nodes.list[2].port), address(nodes.list[3].port));
+    wait_for("the replacement", || (admin.run(&replace).0 == 0).then_some(()));
+    admin.await_well();
+    assert_refuses_to_start(&mut nodes.list[2], "has removed this node");
+    assert_eq!(count(&nodes, &[0, 1, 3], "continued"), KEYS);
+    admin.await_well();
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_shard_without_a_copy_comes_from_a_backup() {

@@ -7,7 +7,9 @@
 //! - A replica of an earlier generation is *superseded*. Its node learns that from the topology, or by asking the other
 //!   nodes, and never opens it again (`reconciler/superseded.rs`).
 //!
-//! Lost nodes that return together, and reach no other node, cannot learn of the recovery.
+//! Lost nodes that return together, and reach no other node, cannot learn of the recovery. If they continue on their own,
+//! the cluster may have two histories ([`forks`]).
 
+pub(crate) mod forks;
 pub(crate) mod requests;
 pub(crate) mod state;

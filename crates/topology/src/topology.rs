@@ -192,6 +192,11 @@ impl Topology {
         self.nodes.get(&node)
     }
 
+    /// Whether this node was a member, and is among the last ones that the cluster has forgotten.
+    pub fn has_forgotten(&self, node: NodeId) -> bool {
+        !self.nodes.contains_key(&node) && self.forgotten.iter().any(|forgotten| forgotten.node == node)
+    }
+
     /// The shards, by id.
     pub const fn shards(&self) -> &BTreeMap<ShardId, Shard> {
         &self.shards

@@ -31,6 +31,7 @@ use crate::proxy_only::answer::oldest_users_version;
 use crate::pubsub::broadcast;
 use crate::quarantine::{decision, outdated_sole_voter, witness};
 use crate::reconciler::{self, answer_probe};
+use crate::recovery::forks::WAS_REMOVED;
 use crate::recovery::requests::{answer_has_entry, answer_recoveries};
 use crate::replicas::health;
 use crate::single_shard::voter_set::chooses_voters;
@@ -227,6 +228,8 @@ impl Peers {
             Some(Request::Join { member }) if chooses_voters(node) => join::admit(node, member),
             Some(Request::Join { member }) => self.join(member),
             Some(Request::Change(group, payload)) => self.change(from, group, payload),
+            // A removed node may lead a recovery that the cluster knows nothing of. Its terms outrank all others.
+            Some(Request::Leads { .. } | Request::Failed(_)) if self.has_forgotten(from) => Answer::Accepted(None),
             Some(Request::Leads { group, term, node: leader }) => self.record_leader(group, term, leader),
             Some(Request::Failed(report)) => self.record_failed(&report),
             Some(Request::Offsets(group)) => self.offsets(group),
@@ -321,9 +324,15 @@ impl Peers {
         let known = self.node.meta_of(cluster).filter(|meta| meta.leads()).and_then(|meta| meta.topology());
         match known.map(|topology| topology.node(topology::NodeId(node.0)).is_some()) {
             Some(true) => Answer::Accepted(None),
+            Some(false) if self.has_forgotten(node) => Answer::Refused(WAS_REMOVED.to_owned()),
             Some(false) => Answer::Refused("it is none of the cluster".to_owned()),
             None => Answer::NotNow,
         }
+    }
+
+    fn has_forgotten(&self, node: NodeId) -> bool {
+        let topology = self.node.cluster().and_then(|cluster| cluster.topology());
+        topology.is_some_and(|topology| topology.has_forgotten(topology::NodeId(node.0)))
     }
 
     /// Answers a node in `initial-members` that has no data, or that has a fresh replica which does not vote yet.

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::{Group, LogChange, LogStore};
+use raft::{Group, LogChange, LogStore, PeerAddress};
 use topology::{ShardId, generation_of};
 
 use super::Reconciler;
@@ -17,6 +17,7 @@ use crate::cluster::Meta;
 use crate::peer::addresses::any_node_at;
 use crate::peer::messages::{Answer, Identity, Request};
 use crate::peer::request::ask_each;
+use crate::recovery::forks;
 use crate::recovery::state::Recoveries;
 
 /// How long the other nodes may take to answer. A node that does not answer delays a start by this time.
@@ -71,8 +72,11 @@ pub(super) async fn check(reconciler: &Reconciler) -> io::Result<()> {
     }
     let request = Request::Recoveries(meta.group, node.id());
     let answers = ask_each(&reconciler.transport, &others, &request, ANSWER_WITHIN).await;
-    let recoveries = |answer| if let Some(Answer::Recoveries(known)) = answer { Some(known) } else { None };
-    let known: Vec<Recoveries> = answers.into_iter().filter_map(recoveries).collect();
+    let recoveries =
+        |(other, answer)| if let Some(Answer::Recoveries(known)) = answer { Some((other, known)) } else { None };
+    let answers: Vec<(PeerAddress, Recoveries)> = others.into_iter().zip(answers).filter_map(recoveries).collect();
+    forks::check(node, &reconciler.transport, &answers).await?;
+    let known: Vec<Recoveries> = answers.into_iter().map(|(_, known)| known).collect();
     let stored = cluster.recovery.last_topology.lock().clone().filter(|topology| topology.cluster().0 == meta.group.0);
     let stored = stored.map(|topology| Recoveries::of(&topology, cluster.me()));
     for held in node.local.manifest().shards {
