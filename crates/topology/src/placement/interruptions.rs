@@ -152,7 +152,7 @@ proptest! {
             }
             let mut liveness = Liveness::all_live(&world.topology);
             liveness.silent_ms.insert(silent.0, silent.1);
-            world.dead = Some(silent.0).filter(|_| silent.1 > 0).into_iter().collect();
+            world.dead = (silent.1 > 0).then_some(silent.0).into_iter().collect();
             match event {
                 Event::Converge => world.converge_with(&liveness),
                 _ => _ = world.plan(&liveness),
