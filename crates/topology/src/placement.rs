@@ -222,7 +222,7 @@ impl<'a> Planner<'a> {
         let is_draining = self.respects_drains && self.topology.is_draining(replica.node) && !must_serve;
         let is_lost = is_draining || self.liveness.is_lost(replica.node, self.topology.voter_replace_after_ms());
         let (is_voter, is_wanted) = (replica.is == Standing::Voter, replica.wanted == Standing::Voter);
-        // A replica that is not a voter yet is useless while its node is unreachable.
+        // On a silent node, only a voter that is meant to stay keeps its rank.
         if !is_lost && (is_live || is_voter && is_wanted) {
             return Some(match (replica.hidden, is_wanted) {
                 (false, true) => Rank::HomeVoter,
@@ -280,8 +280,8 @@ impl<'a> Planner<'a> {
             _ => 5,
         };
         let mut candidates = self.ranked(self.topology.meta(), None);
-        // A voter that is demoted without a successor has asked for that, because it has lost entries. It is silent until
-        // it has restarted as a learner.
+        // A replica that has lost entries asks to become a learner, and is silent until it is one. Do not pick it again.
+        // Unlike a voter that this planner has demoted, it has no successor.
         let is_successor = |replica: &Replica| replica.wanted == Standing::Voter && replica.is != Standing::Voter;
         if !self.topology.meta().iter().any(is_successor) {
             candidates.retain(|candidate| candidate.rank != Rank::SilentInChange);
@@ -332,7 +332,7 @@ fn best(mut candidates: Vec<Candidate<'_>>, wanted: usize) -> Vec<Candidate<'_>>
     for worst in [Rank::Free, Rank::DrainingVoter, Rank::LostVoter] {
         spread(&mut chosen, candidates.extract_if(.., |candidate| candidate.rank <= worst).collect(), wanted);
     }
-    // A silent replica whose role is changing is better than a single voter, but not better than three.
+    // Only `SilentInChange` is left. The group waits for such a replica only to avoid having a single voter.
     spread(&mut chosen, candidates, wanted.min(3));
     chosen.truncate(odd(chosen.len()));
     chosen

@@ -258,7 +258,7 @@ fn a_node_that_is_full_of_scripts_functions_or_users_starts_again() {
         let mut call = |words: [String; 4]| {
             client.call(&words.iter().filter(|word| !word.is_empty()).map(String::as_bytes).collect::<Vec<_>>())
         };
-        // On a busy machine, a change of so large users can outlast the server's wait. That is no refusal.
+        // On a busy machine, ACL SETUSER can time out with users of this size. That is no refusal.
         let is_refusal = |reply: &Value| reply.is_error("") && !reply.is_error("UNCERTAIN");
         let refusal = (0..128).map(|number| call(command(number))).find(is_refusal);
         assert!(refusal.as_ref().is_some_and(|reply| reply.is_error(NODE_OOM)), "{refusal:?}");

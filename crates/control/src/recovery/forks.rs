@@ -1,4 +1,4 @@
-//! Ends a node whose recovery is one of two histories of its cluster.
+//! Detects that a recovery has split a cluster into two histories, and ends the nodes of one.
 //!
 //! A recovery supersedes the lost nodes when they meet its survivors. That fails if they have continued on their own
 //! in one of two ways:
@@ -6,7 +6,7 @@
 //! - They have removed the survivor. They no longer ask it, and know no later generation.
 //! - They were recovered too. Both histories then have the same generation, but different ids for the same replicas.
 //!
-//! Both histories have acknowledged writes, so neither is dropped. The nodes of one exit, and keep their directories.
+//! Both histories have acknowledged writes, so a node that exits keeps its directory.
 
 use std::cmp::Reverse;
 use std::io;
@@ -19,7 +19,8 @@ use crate::peer::addresses::PeerTransport;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::{ANSWER_WITHIN, ask_each};
 
-/// The reason with which a leader refuses [`Request::Knows`] for a former member.
+/// The reason with which a leader refuses [`Request::Knows`] for a former member. Nodes compare this text, so it must
+/// stay the same in later versions.
 pub(crate) const WAS_REMOVED: &str = "it was removed from the cluster";
 
 /// Compares the recoveries that other nodes have reported with this node's own.
@@ -52,7 +53,7 @@ pub(crate) async fn check(
     };
     let is_same_generation = |known: &Recoveries| known.meta_generation == own.meta_generation;
 
-    // A node that its own history has removed leads nothing, and keeps running.
+    // After an ordinary removal a node keeps running. Such a node has the others' generation, and does not lead.
     let leads = cluster.meta().is_some_and(|meta| meta.leads()) && !node.is_cut_off();
     let strangers = those(&|known| known.meta_replica.is_none() && (leads || !is_same_generation(known)));
     if let Some(leader) = leader_among(&strangers, Answer::Refused(WAS_REMOVED.to_owned())).await {
