@@ -91,6 +91,11 @@ impl Drop for Directory {
     }
 }
 
+/// Deletes a directory of a running server, which may create a file in it at the same moment.
+pub(crate) fn remove_in_use(directory: &Path) {
+    wait_for("the removal", || std::fs::remove_dir_all(directory).ok());
+}
+
 /// A small generator of pseudo-random numbers (SplitMix64): a failing test names its seed.
 pub(crate) struct Dice(pub(crate) u64);
 

@@ -7,7 +7,7 @@ use std::process::Command;
 use rustix::process::Signal;
 
 use crate::harness::server::{CAIRN, Process, answers, free_port};
-use crate::harness::{Client, Directory, Value, wait_for};
+use crate::harness::{Client, Directory, Value, remove_in_use, wait_for};
 
 /// Starts a server in a working directory. The error is the output of a refused start.
 fn start(folder: &Path, arguments: &[&str]) -> Result<(Client, Process), String> {
@@ -82,7 +82,7 @@ fn a_lone_server_saves_its_keys_when_it_stops_without_its_files() {
     let directory = Directory::new();
     let (mut client, mut process) = start(directory.path(), &[]).expect("it starts");
     assert_eq!(client.run("INCR a"), Value::Integer(1));
-    wait_for("the removal", || fs::remove_dir_all(directory.join("data")).ok());
+    remove_in_use(&directory.join("data"));
     process.signal(Signal::TERM);
     let increment = || client.try_call(&[b"INCR", b"a"]).ok().filter(|reply| !reply.is_error(""));
     let acknowledged = 1 + std::iter::from_fn(increment).count();

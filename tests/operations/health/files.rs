@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
@@ -10,7 +10,7 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
 use super::{alone, data, files_in, flip_bit, snapshot, trio};
 use crate::harness::nodes::address;
 use crate::harness::server::free_port;
-use crate::harness::{Directory, Server, Value, wait_for};
+use crate::harness::{Directory, Server, Value, remove_in_use, wait_for};
 use crate::operations::admin_cli::{Admin, port_of};
 use crate::operations::limits::headroom::cap_tightly;
 use crate::operations::metrics::metric;
@@ -304,11 +304,6 @@ fn a_replica_without_descriptors_is_reported_before_a_client_connects() {
     of_leader.says(&format!("ok-to-stop {}", address(trio.nodes[leader].port)), 5, "NO");
     prlimit(process, Resource::Nofile, before).expect("it is a child");
     admin.await_well();
-}
-
-/// Deletes a directory of a running server, which may create a file in it at the same moment.
-fn remove_in_use(directory: &Path) {
-    wait_for("the removal", || fs::remove_dir_all(directory).ok());
 }
 
 #[test]
