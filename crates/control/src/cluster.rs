@@ -25,7 +25,7 @@ use raft::{Class, GroupId, Transport};
 use shard::Replica;
 use slot::Slot;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
-use topology::{Mark, NodeId, Overlay, ShardId, Topology, View};
+use topology::{Mark, NodeId, Overlay, ShardId, Topology, View, generation_of};
 
 use admission::Admission;
 pub use meta::{Decision, Meta, Undecided};
@@ -189,6 +189,12 @@ impl Cluster {
         self.meta()?.topology()
     }
 
+    /// The topology of the cluster `of` as this node knows it, even while its metadata group is not open.
+    pub(crate) fn last_topology(&self, of: GroupId) -> Option<Arc<Topology>> {
+        let last = self.topology().or_else(|| self.recovery.last_topology.lock().clone());
+        last.filter(|topology| topology.cluster().0 == of.0)
+    }
+
     /// Whether `topology` dates from after this node joined the cluster. A node that has just joined first replays
     /// older log entries. A topology from that time does not list this node's replica of the metadata group, because
     /// that replica gets a new id with every join.
@@ -260,17 +266,21 @@ impl Cluster {
         done.await.unwrap_or_else(|_| Err(stopping()))
     }
 
-    /// Records which nodes have failed, according to the leader of the metadata group. Ignores a leader of an earlier
-    /// term.
+    /// Records which nodes have failed, according to the leader of the metadata group. Ignores a leader whose term is
+    /// before that of this node's replica.
     pub(crate) fn record_failed(&self, report: &FailedNodes) {
         let Some(meta) = self.meta().filter(|meta| meta.identity.group == report.cluster) else { return };
         let Some(topology) = meta.topology() else { return };
+        let own_term = meta.status().term;
+        if report.term < own_term {
+            return;
+        }
+        if generation_of(report.term) > generation_of(own_term) {
+            self.recovery.check_now.notify_one();
+        }
         let mut is_new = false;
         {
             let mut overlay = self.overlay.lock();
-            if meta.newest_report(report.term) > report.term {
-                return;
-            }
             for &node in topology.nodes().keys() {
                 let mark = if report.failed.contains(&node) && node != self.me() { Mark::Failed } else { Mark::Live };
                 if overlay.mark(node, mark) {
@@ -297,7 +307,7 @@ impl Cluster {
     /// Records that a node is running, whatever it announced before.
     pub(crate) fn record_running(&self, node: NodeId) {
         self.stopping.lock().remove(&node);
-        self.recovery.node_started.notify_one();
+        self.recovery.check_now.notify_one();
     }
 
     /// The nodes that have recently announced that they are stopping, in the order of their ids.
@@ -375,6 +385,13 @@ impl Cluster {
             if let Some(topology) = self.topology() {
                 tracing::info!("node {} leads shard {}, term {term}", named(&topology, node), GroupId(shard.0));
             }
+            self.renew();
+        }
+    }
+
+    /// Drops the announcements of the leaders that `is_valid` rejects.
+    pub(crate) fn retain_announced(&self, is_valid: impl Fn(NodeId) -> bool) {
+        if self.overlay.lock().retain_leaders(is_valid) {
             self.renew();
         }
     }

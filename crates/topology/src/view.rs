@@ -151,6 +151,21 @@ impl Overlay {
         is_news
     }
 
+    /// Drops the announcements of the leaders that `is_valid` rejects. Returns whether there were any.
+    pub fn retain_leaders(&mut self, is_valid: impl Fn(NodeId) -> bool) -> bool {
+        let before = self.leaders.len();
+        self.leaders.retain(|_, leader| is_valid(leader.node));
+        self.leaders.len() < before
+    }
+
+    /// Whether the view shows an announced leader instead of the topology's.
+    pub fn overrides_leader(&self, topology: &Topology) -> bool {
+        self.leaders.iter().any(|(shard, announced)| {
+            let recorded = topology.shard(*shard).and_then(|shard| shard.leader);
+            recorded.is_none_or(|recorded| recorded.term <= announced.term && recorded != *announced)
+        })
+    }
+
     /// Records a node's health. Returns whether it has changed.
     pub fn mark(&mut self, node: NodeId, mark: Mark) -> bool {
         let before = if mark == Mark::Live { self.marks.remove(&node) } else { self.marks.insert(node, mark) };

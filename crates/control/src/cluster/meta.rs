@@ -13,7 +13,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -56,8 +55,6 @@ pub struct Meta {
     group: OnceLock<Group>,
     shared: Arc<Shared>,
     status: watch::Sender<Status>,
-    /// The newest term whose leader has reported the failed nodes.
-    newest_report: AtomicU64,
 }
 
 /// What the state machine shares with the rest of the node.
@@ -88,7 +85,6 @@ impl Meta {
             group: OnceLock::new(),
             shared: Arc::new(shared),
             status: watch::Sender::new(Status::default()),
-            newest_report: AtomicU64::new(0),
         }
     }
 
@@ -125,11 +121,6 @@ impl Meta {
     pub(crate) fn observe(&self, status: &Status) {
         self.status.send_replace(status.clone());
         self.shared.changed.notify_one();
-    }
-
-    /// Records that the leader of `term` has reported the failed nodes. Returns the newest term with such a report.
-    pub(crate) fn newest_report(&self, term: u64) -> u64 {
-        self.newest_report.fetch_max(term, Ordering::Relaxed).max(term)
     }
 
     /// Whether this node leads the metadata group.

@@ -174,6 +174,8 @@ pub(crate) enum Answer {
     NotNow,
     /// The request is refused, for this reason.
     Refused(String),
+    /// For [`Request::Knows`]: the node is a former member. Encoded as [`Self::Refused`] with a fixed text.
+    Removed,
     /// For [`Request::CheckCapacity`]: which resource is too small.
     LacksCapacity(String),
     /// A number whose meaning depends on the request: a log index, a version, a chunk number or a size in bytes.

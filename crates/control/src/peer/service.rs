@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use raft::{Class, Clock, GroupId, Member, NodeId, PeerService, ReplicaId};
@@ -31,7 +32,6 @@ use crate::proxy_only::answer::oldest_users_version;
 use crate::pubsub::broadcast;
 use crate::quarantine::{decision, outdated_sole_voter, witness};
 use crate::reconciler::{self, answer_probe};
-use crate::recovery::forks::WAS_REMOVED;
 use crate::recovery::requests::{answer_has_entry, answer_recoveries};
 use crate::replicas::health;
 use crate::single_shard::voter_set::chooses_voters;
@@ -311,7 +311,8 @@ impl Peers {
 
     fn change(&self, from: NodeId, group: GroupId, payload: Bytes) -> Answer {
         // A removed node checks its clients against outdated users.
-        let is_removed = !from.is_proxy_only() && matches!(self.knows(group, from), Answer::Refused(_));
+        let is_removed =
+            !from.is_proxy_only() && matches!(self.knows(group, from), Answer::Removed | Answer::Refused(_));
         if !is_removed && propose_for_peer(&self.node, group, payload) {
             Answer::Accepted(None)
         } else {
@@ -322,11 +323,13 @@ impl Peers {
     fn knows(&self, cluster: GroupId, node: NodeId) -> Answer {
         // Only the leader is sure to know a node that has just joined.
         let known = self.node.meta_of(cluster).filter(|meta| meta.leads()).and_then(|meta| meta.topology());
-        match known.map(|topology| topology.node(topology::NodeId(node.0)).is_some()) {
-            Some(true) => Answer::Accepted(None),
-            Some(false) if self.has_forgotten(node) => Answer::Refused(WAS_REMOVED.to_owned()),
-            Some(false) => Answer::Refused("it is none of the cluster".to_owned()),
-            None => Answer::NotNow,
+        let is_giving_way = self.node.cluster().is_some_and(|own| own.recovery.is_giving_way.load(Ordering::Relaxed));
+        let node = topology::NodeId(node.0);
+        match known {
+            Some(topology) if topology.has_forgotten(node) => Answer::Removed,
+            Some(topology) if topology.node(node).is_none() => Answer::Refused("it is none of the cluster".to_owned()),
+            Some(_) if !is_giving_way => Answer::Accepted(None),
+            _ => Answer::NotNow,
         }
     }
 

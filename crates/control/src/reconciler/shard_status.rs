@@ -79,8 +79,7 @@ pub(super) async fn watch(reconciler: Reconciler, shard: ShardId, replica: Arc<R
                 None if node.is_interim_leader(group.id()) => {
                     drop(tokio::time::timeout(promotion::CHECK_EVERY, status.changed()).await);
                 }
-                // Watch the routes too: if a hidden leader ends up announcing itself, only the routes change.
-                None if replica.shard.role.serving_state() == ServingState::Awaiting => tokio::select! {
+                None if watches_routes(&reconciler, &replica) => tokio::select! {
                     biased;
                     _ = status.changed() => (),
                     _ = route_changes.changed() => (),
@@ -93,6 +92,13 @@ pub(super) async fn watch(reconciler: Reconciler, shard: ShardId, replica: Arc<R
             return;
         }
     }
+}
+
+/// Whether a change of the routes alone may need an action. A hidden leader may end up announcing itself. In a recovered
+/// cluster, the announcement of another history may have covered that of the shard's leader, until it was dropped.
+fn watches_routes(reconciler: &Reconciler, replica: &Replica) -> bool {
+    replica.shard.role.serving_state() == ServingState::Awaiting
+        || reconciler.cluster().topology().is_some_and(|topology| topology.generation(topology::Group::Meta) > 0)
 }
 
 /// Whether a node's replica of a shard is hidden from clients, because the node's home is another shard or the node

@@ -7,17 +7,19 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::{Group, LogChange, LogStore, PeerAddress};
-use topology::{ShardId, generation_of};
+use raft::{Group, GroupId, LogChange, LogStore, PeerAddress, ReplicaId};
+use topology::{NodeId, ShardId, Topology, generation_of};
 
 use super::Reconciler;
 use super::bootstrap::peer_address;
 use super::groups::start_meta;
-use crate::cluster::Meta;
+use crate::cluster::{Cluster, Meta};
+use crate::identity::manifest::ManifestEntry;
 use crate::peer::addresses::any_node_at;
 use crate::peer::messages::{Answer, Identity, Request};
 use crate::peer::request::ask_each;
-use crate::recovery::forks;
+use crate::propagation::read_barrier::topology_read_barrier;
+use crate::recovery::forks::History;
 use crate::recovery::state::Recoveries;
 
 /// How long the other nodes may take to answer. A node that does not answer delays a start by this time.
@@ -29,20 +31,21 @@ const PAUSED_AFTER: Duration = Duration::from_secs(2);
 
 const FORGOTTEN: &str =
     "the cluster was recovered without this node, and has removed it since: start it with an empty dir";
+const CLOSED_IN_VAIN: &str = "the cluster was recovered twice, and this node has closed a replica for the recovery that \
+                              has ended: start the node again, with the same dir";
 
 /// Asks the other nodes for recoveries, for as long as the node runs.
 pub(super) async fn watch(reconciler: Reconciler) {
     let (node, cluster) = (&reconciler.node, reconciler.cluster());
     loop {
         let began = tokio::time::Instant::now();
-        let started =
-            tokio::time::timeout(node.until_next(CHECK_EVERY), cluster.recovery.node_started.notified()).await;
-        let may_have_missed = started.is_ok() || began.elapsed() >= PAUSED_AFTER;
+        let notified = tokio::time::timeout(node.until_next(CHECK_EVERY), cluster.recovery.check_now.notified()).await;
+        let may_have_missed = notified.is_ok() || began.elapsed() >= PAUSED_AFTER;
         // A replica that is still being opened at the start cannot be replaced.
         let is_due = cluster.meta().is_some_and(|meta| {
             let lacks_contact =
                 || node.is_cut_off() || cluster.has_failed_nodes() || node.groups().iter().any(has_silent_member);
-            may_have_missed || meta.topology().is_none() || lacks_contact()
+            may_have_missed || meta.topology().is_none() || lacks_contact() || shows_unverified_leader(cluster)
         });
         if is_due && let Err(why) = check(&reconciler).await {
             return node.fail(why.to_string());
@@ -59,10 +62,47 @@ fn has_silent_member(group: &Group) -> bool {
     status.leads() && !others.all(is_heard)
 }
 
+/// Whether this node shows an announced leader in a recovered cluster. That leader may belong to another history.
+fn shows_unverified_leader(cluster: &Cluster) -> bool {
+    let recovered = cluster.topology().filter(|topology| topology.generation(topology::Group::Meta) > 0);
+    recovered.is_some_and(|topology| cluster.overlay.lock().overrides_leader(&topology))
+}
+
 /// Asks the other nodes once, and acts on their answers. Opens the metadata group if it gets a new replica.
 pub(super) async fn check(reconciler: &Reconciler) -> io::Result<()> {
     let (node, cluster) = (&reconciler.node, reconciler.cluster());
     let Some(meta) = node.local.manifest().meta else { return Ok(()) };
+    let mut reports = ask_for_recoveries(reconciler, meta.group).await;
+    let history = History::of(node, cluster)?;
+    if let Some(history) = &history {
+        history.check(node, &reconciler.transport, &reports).await?;
+        // The recoveries and the leaders of another history do not concern this one.
+        reports.retain(|(_, report)| !history.is_rival(report));
+        let is_ally =
+            |id: NodeId| reports.iter().any(|(other, report)| other.node.0 == id.0 && history.is_ally(report));
+        if !node.is_cut_off() {
+            cluster.retain_announced(|leader| leader == cluster.me() || is_ally(leader));
+        }
+    }
+    let reports: Vec<Recoveries> = reports.into_iter().map(|(_, report)| report).collect();
+    let stored = cluster.recovery.last_topology.lock().clone().filter(|topology| topology.cluster().0 == meta.group.0);
+    let stored = stored.map(|topology| Recoveries::of(&topology, cluster.me()));
+    for held in node.local.manifest().shards {
+        let Identity { group, replica, .. } = held.identity;
+        if reports.iter().chain(&stored).any(|report| report.supersedes(&held)) {
+            if cluster.recovery.supersede(replica) {
+                tracing::warn!(%group, "the shard was recovered: this replica is superseded, and is not used as it is");
+            }
+            close_replica(reconciler, ShardId(group.0)).await;
+        } else if history.is_some() && is_closed_in_vain(reconciler, &held).await {
+            return Err(io::Error::other(CLOSED_IN_VAIN));
+        }
+    }
+    maybe_replace_meta(reconciler, meta, &reports).await
+}
+
+async fn ask_for_recoveries(reconciler: &Reconciler, group: GroupId) -> Vec<(PeerAddress, Recoveries)> {
+    let (node, cluster) = (&reconciler.node, reconciler.cluster());
     let mut others = cluster.addresses.all();
     others.retain(|other| other.node != node.id());
     if cluster.meta().is_some_and(|meta| meta.topology().is_none()) {
@@ -70,29 +110,24 @@ pub(super) async fn check(reconciler: &Reconciler) -> io::Result<()> {
         let listed: Vec<String> = node.config.current().initial_members.iter().map(peer_address).collect();
         others.extend(listed.iter().chain(&*cluster.recovery.admitted_by.lock()).map(|address| any_node_at(address)));
     }
-    let request = Request::Recoveries(meta.group, node.id());
+    let request = Request::Recoveries(group, node.id());
     let answers = ask_each(&reconciler.transport, &others, &request, ANSWER_WITHIN).await;
-    let recoveries =
+    let report =
         |(other, answer)| if let Some(Answer::Recoveries(known)) = answer { Some((other, known)) } else { None };
-    let answers: Vec<(PeerAddress, Recoveries)> = others.into_iter().zip(answers).filter_map(recoveries).collect();
-    forks::check(node, &reconciler.transport, &answers).await?;
-    let known: Vec<Recoveries> = answers.into_iter().map(|(_, known)| known).collect();
-    let stored = cluster.recovery.last_topology.lock().clone().filter(|topology| topology.cluster().0 == meta.group.0);
-    let stored = stored.map(|topology| Recoveries::of(&topology, cluster.me()));
-    for held in node.local.manifest().shards {
-        let Identity { group, replica, .. } = held.identity;
-        let mut shards = known.iter().chain(&stored).flat_map(|known| &known.shards);
-        if shards.any(|(shard, version)| *shard == group && held.since < *version) {
-            if cluster.recovery.supersede(replica) {
-                tracing::warn!(%group, "the shard was recovered: this replica is superseded, and is not used as it is");
-            }
-            close_replica(reconciler, ShardId(group.0)).await;
-        }
-    }
-    match known.iter().max_by_key(|known| known.meta_generation).filter(|newest| newest.meta_generation > 0) {
-        Some(newest) => maybe_replace_meta(reconciler, meta, newest).await,
-        None => Ok(()),
-    }
+    others.into_iter().zip(answers).filter_map(report).collect()
+}
+
+/// Whether this replica was closed for the recovery of another history, while this node's history still counts on it.
+async fn is_closed_in_vain(reconciler: &Reconciler, held: &ManifestEntry) -> bool {
+    let (cluster, Identity { group, replica, .. }) = (reconciler.cluster(), &held.identity);
+    let is_listed = || {
+        let listed = |topology: Arc<Topology>| Some(topology.shard(ShardId(group.0))?.replica_on(cluster.me())?.id);
+        cluster.topology().and_then(listed).is_some_and(|id| id.0 == replica.0)
+    };
+    cluster.recovery.is_superseded(*replica)
+        && is_listed()
+        && topology_read_barrier(&reconciler.node, ANSWER_WITHIN).await
+        && is_listed()
 }
 
 /// Stops this node's replica of a shard, and keeps its log. Returns false if the replica is still being opened.
@@ -122,28 +157,42 @@ pub(super) async fn close_meta(reconciler: &Reconciler) {
 }
 
 /// Replaces this node's replica of the metadata group by an empty one, if it belongs to an earlier generation. Its log
-/// may have changes that the recovery has lost.
-async fn maybe_replace_meta(reconciler: &Reconciler, former: Identity, newest: &Recoveries) -> io::Result<()> {
+/// may have changes that the recovery has lost. Does the same if the node has begun to follow another recovery than the
+/// one that `reports` show, and has not applied it yet.
+async fn maybe_replace_meta(reconciler: &Reconciler, former: Identity, reports: &[Recoveries]) -> io::Result<()> {
     let (node, cluster, group) = (&reconciler.node, reconciler.cluster(), former.group);
+    let Some(newest) = reports.iter().map(|report| report.meta_generation).max().filter(|newest| *newest > 0) else {
+        return Ok(());
+    };
     let _alone = cluster.moving.lock().await;
     if node.local.manifest().meta.as_ref() != Some(&former) {
         return Ok(());
     }
-    let replica = match (reconciler.log_store.load(group)?.term().map(generation_of), newest.meta_replica) {
-        (Some(generation), _) if generation >= newest.meta_generation => return Ok(()),
-        (Some(_), None) => return Err(io::Error::other(FORGOTTEN)),
+    let newest_reports = reports.iter().filter(|report| report.meta_generation == newest);
+    let listed: Vec<ReplicaId> = newest_reports.filter_map(|report| report.meta_replica).collect();
+    let is_listed = listed.contains(&former.replica);
+    let replica = if is_listed { Some(former.replica) } else { listed.first().copied() };
+    let generation = reconciler.log_store.load(group)?.term().map(generation_of);
+    let replica = match (generation, replica) {
+        (Some(own), None) if own < newest => return Err(io::Error::other(FORGOTTEN)),
+        (Some(own), Some(replica)) if own < newest => replica,
+        (Some(own), Some(replica)) if own == newest && !is_listed && History::of(node, cluster)?.is_none() => replica,
         // An empty log has no generation: the node has just joined, or has just replaced its replica.
-        (None, listed) if listed.is_none_or(|listed| listed == former.replica) => return Ok(()),
-        (_, listed) => listed.expect("the arms above take `None`"),
+        (None, Some(replica)) if !is_listed => replica,
+        _ => return Ok(()),
     };
     tracing::warn!("the metadata group was recovered: this node's replica restarts with an empty log");
     // A running node continues to serve with its topology, until the new replica has a newer one.
     let last = cluster.topology();
     close_meta(reconciler).await;
+    if generation == Some(newest) {
+        // Drop this log BEFORE the new id is stored: after a crash, it would pass for the log of the new replica.
+        reconciler.log_store.submit_and_wait(group, LogChange::Forget).await?;
+    }
     let identity = Identity { replica, initial_voters: Vec::new(), ..former };
     // Store the new id BEFORE the log is dropped: after a crash, the old log still has the addresses of the other nodes.
     node.local.change_manifest(|manifest| manifest.meta = Some(identity.clone()))?;
     reconciler.log_store.submit_and_wait(group, LogChange::Forget).await?;
-    let meta = Meta::of_generation(identity, Arc::clone(&cluster.changed), newest.meta_generation, last);
+    let meta = Meta::of_generation(identity, Arc::clone(&cluster.changed), newest, last);
     start_meta(reconciler, meta, None, None).await.map(drop)
 }

@@ -86,7 +86,7 @@ pub async fn is_forgotten(node: &ControlPlane) -> bool {
     while let Some(answer) = answers.next().await {
         match answer {
             Some(Answer::Accepted(_)) => return false,
-            Some(Answer::Refused(_)) => return true,
+            Some(Answer::Removed | Answer::Refused(_)) => return true,
             _ => (),
         }
     }
@@ -122,8 +122,6 @@ pub(crate) async fn answer_has_entry(node: Arc<ControlPlane>, group: GroupId, en
 
 /// Answers [`Request::Recoveries`].
 pub(crate) fn answer_recoveries(node: &ControlPlane, of: GroupId, asker: NodeId) -> Answer {
-    let known =
-        node.cluster().and_then(|cluster| cluster.topology().or_else(|| cluster.recovery.last_topology.lock().clone()));
-    let known = known.filter(|topology| topology.cluster().0 == of.0);
+    let known = node.cluster().and_then(|cluster| cluster.last_topology(of));
     known.map_or(Answer::NotNow, |topology| Answer::Recoveries(Recoveries::of(&topology, topology::NodeId(asker.0))))
 }

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use raft::{GroupId, ReplicaId};
 use tokio::sync::{Notify, mpsc, oneshot};
 use topology::{Group, LoggedSlots, NodeId, Topology};
 
+use crate::identity::manifest::ManifestEntry;
 use crate::not_done::NotDone;
 
 /// The slots of the surviving replicas, and the sender for the new generation of the metadata group.
@@ -21,8 +23,10 @@ pub(crate) struct RecoveryState {
     pub(crate) last_topology: Mutex<Option<Arc<Topology>>>,
     /// The peer address of the node that has admitted this one to its cluster, since this node has started.
     pub(crate) admitted_by: Mutex<Option<String>>,
-    /// Notified when another node has started, which may know of a recovery.
-    pub(crate) node_started: Notify,
+    /// Notified when another node may know of a recovery: it has started, or it leads a later generation.
+    pub(crate) check_now: Notify,
+    /// Set while this node asks whether it must exit for another history (see `forks.rs`), and once it must.
+    pub(crate) is_giving_way: AtomicBool,
     /// Why the superseded replicas could not be saved, and the monotonic time of that attempt.
     pub(crate) failed_save: Mutex<Option<(String, u64)>>,
     pub(crate) meta_requests: mpsc::Sender<MetaRequest>,
@@ -36,7 +40,8 @@ impl RecoveryState {
             superseded: Mutex::default(),
             last_topology: Mutex::default(),
             admitted_by: Mutex::default(),
-            node_started: Notify::new(),
+            check_now: Notify::new(),
+            is_giving_way: AtomicBool::new(false),
             failed_save: Mutex::default(),
             meta_requests,
             waiting_meta_requests: Mutex::new(Some(waiting)),
@@ -74,5 +79,10 @@ impl Recoveries {
             meta_replica: meta.map(|(_, replica)| ReplicaId(replica.id.0)),
             shards: topology.recoveries().filter_map(shard).collect(),
         }
+    }
+
+    /// Whether the shard of this replica was recovered after the replica was placed.
+    pub(crate) fn supersedes(&self, held: &ManifestEntry) -> bool {
+        self.shards.iter().any(|(shard, version)| *shard == held.identity.group && held.since < *version)
     }
 }

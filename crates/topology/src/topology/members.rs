@@ -159,8 +159,7 @@ impl Topology {
 
     pub(super) fn forget(&mut self, node: NodeId) -> Applied {
         let Some(known) = self.nodes.get(&node) else {
-            let is_remembered = self.forgotten.iter().any(|forgotten| forgotten.node == node);
-            return if is_remembered { Ok(Outcome::Unchanged) } else { Err(Refusal::UnknownNode(node)) };
+            return if self.has_forgotten(node) { Ok(Outcome::Unchanged) } else { Err(Refusal::UnknownNode(node)) };
         };
         let forgotten = Forgotten { node, joined_from: known.joined_from };
         let home = known.home;

@@ -56,6 +56,19 @@ fn the_higher_term_is_believed() {
     assert_eq!(view.nodes()[0].role, Role::Following(None));
 }
 
+#[test]
+fn a_dropped_announcement_uncovers_the_leader_of_the_topology() {
+    let mut world = World::create(6, 1);
+    world.apply(&Change::LeaderChanged { shard: shard(1), term: 5, node: node(1) });
+    for (term, leader, overrides) in [(4, 4, false), (5, 1, false), (5, 4, true), (6, 4, true)] {
+        let mut overlay = Overlay::default();
+        overlay.announce(shard(1), term, node(leader));
+        assert_eq!(overlay.overrides_leader(&world.topology), overrides);
+        assert_eq!(overlay.retain_leaders(|announced| announced == node(1)), leader != 1);
+        assert_eq!(View::new(&world.topology, &overlay).leader(shard(1)).unwrap().node, node(1));
+    }
+}
+
 /// If a replica that is normally hidden from clients leads, its node is shown as one master with the slots of both its
 /// home shard and the led shard.
 #[test]

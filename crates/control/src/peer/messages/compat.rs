@@ -18,6 +18,8 @@ use crate::upgrade::formats::{Formats, NodeFormats};
 
 pub(super) const VERSION: u8 = 1;
 const PROTO: u8 = 100;
+/// The refusal that stands for [`Answer::Removed`]. Nodes up to version 0.3.0 take it for any other refusal.
+const WAS_REMOVED: &str = "it was removed from the cluster";
 
 impl Request {
     pub(crate) fn encode(&self) -> Bytes {
@@ -183,6 +185,7 @@ impl Answer {
             | Self::SecondMaster { .. }
             | Self::MissedChanges { .. } => out.with_bytes(PROTO, &self.to_proto()),
             Self::NotNow => out.with_text(2, ""),
+            Self::Removed => out.with_text(3, WAS_REMOVED),
             Self::Refused(why) => out.with_text(3, why),
             Self::LacksCapacity(why) => out.with_text(13, why),
             Self::Index(index) => {
@@ -238,7 +241,10 @@ impl Answer {
                 address if address.is_empty() => Self::NotNow,
                 address => Self::AskAt(address),
             },
-            3 => Self::Refused(read.text()?),
+            3 => match read.text()? {
+                why if why == WAS_REMOVED => Self::Removed,
+                why => Self::Refused(why),
+            },
             13 => Self::LacksCapacity(read.text()?),
             4 => Self::Index(read.u64()?),
             5 => {

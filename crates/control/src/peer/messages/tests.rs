@@ -105,6 +105,7 @@ fn answers_come_back_as_they_were_and_cuts_are_noticed() {
         }),
         Answer::Profile(Profile { priority: 7, is_announced: false, host: "a".into(), port: 8, serving_term: 9 }),
         Answer::Refused("no".into()),
+        Answer::Removed,
         Answer::Index(7),
         Answer::ReadableShards { zone: "a".to_owned(), groups: vec![GroupId(2)] },
         Answer::ReadPoint(shard::ReadPoint { index: 1, term: 2, time_ms: 3 }),
@@ -150,6 +151,11 @@ fn answers_come_back_as_they_were_and_cuts_are_noticed() {
 #[test]
 fn not_now_is_an_empty_address_as_released_nodes_write_it() {
     assert_eq!(Answer::NotNow.encode(), Bytes::from_static(&[MARK, VERSION, 2, 0, 0]));
+}
+
+#[test]
+fn released_nodes_read_a_removal_as_a_refusal() {
+    assert_eq!(Answer::Removed.encode()[..3], Answer::Refused(String::new()).encode()[..3]);
 }
 
 #[test]
