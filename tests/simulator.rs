@@ -145,10 +145,11 @@ fn transactions_across_shards_hold() {
 }
 
 /// A cluster continues from its best surviving copies, and lost nodes never use their old replicas.
+/// Seeds 3, 5 and 89 recover it twice.
 #[test]
 #[ignore = "slow"]
 fn a_cluster_is_recovered() {
-    for seed in 0..3 {
+    for seed in [0, 1, 2, 3, 5, 89] {
         let report = sim::run(Mode::Recovery, seed, None);
         assert_eq!(report.failure, None, "seed {seed}\n{}", report.plan);
     }

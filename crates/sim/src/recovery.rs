@@ -6,7 +6,10 @@
 //! 3. The operator recovers the cluster, and repeats the call while survivors lose power.
 //! 4. Each key must have the value of the best surviving copy. Then all keys get the value `new`.
 //! 5. The lost hosts return. They must never open their old replicas, and the cluster must become healthy.
+//!
+//! Some runs instead recover the cluster twice, on two sides of a partition ([`fork`]).
 
+mod fork;
 mod plan;
 
 use std::cell::Cell;
@@ -56,6 +59,11 @@ fn key(number: usize) -> String {
     format!("key:{number}")
 }
 
+/// The text of an error or of a string.
+fn text_of(reply: &Value) -> String {
+    String::from_utf8_lossy(reply.as_error().or(reply.as_bytes()).unwrap_or_default()).into_owned()
+}
+
 impl Run {
     pub(crate) fn new(seed: Seed, plan: Plan, trace: Trace) -> Self {
         Self { harness: plan.harness(seed, trace), plan, avoided: BTreeSet::new(), reply_count: Cell::new(0) }
@@ -86,7 +94,7 @@ impl Run {
         while start.elapsed() < 2 * LIVE_WITHIN {
             for host in self.usable_hosts() {
                 let Some(reply) = self.ask(host, &command, Duration::from_secs(20)).await else { continue };
-                last = String::from_utf8_lossy(reply.as_error().or(reply.as_bytes()).unwrap_or_default()).into_owned();
+                last = text_of(&reply);
                 if is_done(&reply, &last) {
                     return Ok(reply);
                 }
@@ -270,6 +278,9 @@ impl Scenario for Run {
     async fn run_phases(&mut self) -> Result<(), String> {
         self.await_healthy().await?;
         self.write_all("old").await?;
+        if let Some(fork) = self.plan.fork {
+            return self.run_fork(fork).await;
+        }
         let group = self.replicas(0).first().ok_or("the first host has no replica")?.group;
         let holds = |host: &usize| self.replicas(*host).iter().any(|replica| replica.group == group);
         let (lost, lagging) = self.plan.cast(self.harness.seed, (0..self.plan.hosts).filter(holds).collect());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::fork::Fork;
 use crate::disk::Pace;
 use crate::durability::DurabilityTracker;
 use crate::host::{CLIENT_PORT, NodeConfig, client_address, ip};
@@ -31,6 +32,8 @@ pub(crate) struct Plan {
     pub(super) restarts_survivors: bool,
     /// A survivor loses power this many ms after the operator's call. The second number picks the survivor.
     pub(super) power_cut: Option<(u64, usize)>,
+    /// The cluster is recovered twice, and no host is lost.
+    pub(super) fork: Option<Fork>,
 }
 
 impl Plan {
@@ -46,6 +49,7 @@ impl Plan {
             migrates: below("migrates", 2) == 0,
             restarts_survivors: below("restarts", 3) == 0,
             power_cut: (below("power cut", 2) == 0).then(|| (below("after", 5000) as u64, below("survivor", 12))),
+            fork: (below("fork", 3) == 0).then(|| Fork::draw(seed, hosts)),
         }
     }
 
