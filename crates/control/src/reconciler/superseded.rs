@@ -29,8 +29,9 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A timer that is this late shows that the process was paused.
 const PAUSED_AFTER: Duration = Duration::from_secs(2);
 
-const FORGOTTEN: &str =
-    "the cluster was recovered without this node, and has removed it since: start it with an empty dir";
+const FORGOTTEN: &str = "the cluster was recovered without this node, and has removed it since. If it may have writes \
+                         that the recovery has lost, save them with `cairn-admin recover --config FILE --output DIR`. \
+                         Then start it with an empty dir";
 const CLOSED_IN_VAIN: &str = "the cluster was recovered twice, and this node has closed a replica for the recovery that \
                               has ended: start the node again, with the same dir";
 
