@@ -3,6 +3,7 @@
 mod broken_link;
 mod copies;
 mod files;
+mod hanging_file;
 mod one_way_cut;
 mod promise;
 

@@ -133,6 +133,10 @@ fn has_full_disk(cluster: &Cluster, id: &str) -> bool {
     cluster.node(id).is_ok_and(|node| node.process.as_ref().is_some_and(|process| process.is_disk_full))
 }
 
+fn has_stalled_disk(cluster: &Cluster, id: &str) -> bool {
+    cluster.node(id).is_ok_and(|node| node.process.as_ref().is_some_and(|process| process.is_disk_stalled))
+}
+
 /// Whether one of these voters reaches enough of them to be elected by a group of `voter_count`. Both directions
 /// count, because either side may have the longer log.
 fn can_elect(cluster: &Cluster, voters: &[&Replica], voter_count: usize) -> bool {
@@ -377,11 +381,14 @@ fn of_shard(cluster: &Cluster, shard: &Shard) -> Option<Problem> {
             advice,
         ));
     }
-    let is_stuck = |voter: &Replica| !voter.is_up_to_date() && has_full_disk(cluster, &voter.node);
+    let is_stuck = |voter: &Replica| {
+        !voter.is_up_to_date() && (has_full_disk(cluster, &voter.node) || has_stalled_disk(cluster, &voter.node))
+    };
     let writing = voters().filter(|voter| cluster.answers(&voter.node) && !is_stuck(voter)).count();
     if voters().any(is_stuck) && 2 * writing <= voters().count() {
-        let text = format!("{name} takes no writes, because most of its voters are down or have a full disk");
-        return Some(outage("disk", text, "start the missing nodes, or free space"));
+        let text =
+            format!("{name} takes no writes, because most of its voters are down or have a full or hanging disk");
+        return Some(outage("disk", text, "start the missing nodes, free space, or repair the disk"));
     }
     let ready = voters().filter(|voter| voter.is_up_to_date()).count();
     let desired = cluster.wanted_voters as usize;

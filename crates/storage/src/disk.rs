@@ -28,6 +28,7 @@ pub(crate) use self::tree::TreeReader;
 use crate::journal::{Journal, Pins, Record, Relocation, Samples};
 use crate::reserve::Reserve;
 use crate::sled_thread::{SledThread, UnappliedRecords};
+use crate::stall::StallTimers;
 use crate::trial::CopyRequest;
 use crate::{Error, Options, files, keys};
 
@@ -59,6 +60,9 @@ pub(crate) struct Disk {
     journal: Journal,
     unapplied: UnappliedRecords,
     reserve: Arc<Reserve>,
+    timers: Arc<StallTimers>,
+    /// How many bytes the journal has got since its last sync.
+    unsynced_bytes: u64,
     /// The version of the layout that sled has synced.
     format: u32,
     /// The number of the last record of the newest checkpoint, and whether that checkpoint is still running.
@@ -84,7 +88,8 @@ impl Disk {
         for dir in [&path, &path.join("blobs")] {
             files::sync_dir(dir)?;
         }
-        let sled = SledThread::start(sled::Db::clone(&db), file, start, Arc::clone(&reserve));
+        let timers = Arc::new(StallTimers::default());
+        let sled = SledThread::start(sled::Db::clone(&db), file, start, Arc::clone(&reserve), Arc::clone(&timers));
         let mut spares = Spares::default();
         spares.has_changed = true;
         Ok(Self {
@@ -96,6 +101,8 @@ impl Disk {
             journal,
             unapplied: UnappliedRecords::default(),
             reserve,
+            timers,
+            unsynced_bytes: 0,
             format,
             checkpoint: last,
             is_checkpoint_running: false,
@@ -120,6 +127,11 @@ impl Disk {
     /// The disk space that is reserved for the log.
     pub(crate) fn reserve(&self) -> &Arc<Reserve> {
         &self.reserve
+    }
+
+    /// The timers that tell whether a file hangs.
+    pub(crate) const fn timers(&self) -> &Arc<StallTimers> {
+        &self.timers
     }
 
     /// A flag that is set if another program seems to have truncated sled's file.
@@ -153,7 +165,7 @@ impl Disk {
         if self.withheld.is_some() {
             return self.write(record).map(|()| None);
         }
-        match self.journal.append(&mut record) {
+        match self.timers.writes.time(record.bytes(), || self.journal.append(&mut record)) {
             Err(error) if files::lacks_space(&error) => return Ok(Some(record)),
             number => self.record_written(number?, record),
         }
@@ -199,12 +211,14 @@ impl Disk {
         if record.bytes() > self.journal.file_bytes() {
             self.reserve.wait_for_journal(record.bytes(), || self.journal.allocate(&record))?;
         }
-        let number = self.reserve.retry(|| self.journal.append(&mut record))?;
+        let bytes = record.bytes();
+        let number = self.reserve.retry(|| self.timers.writes.time(bytes, || self.journal.append(&mut record)))?;
         self.record_written(number, record);
         Ok(())
     }
 
     fn record_written(&mut self, number: u64, record: Record) {
+        self.unsynced_bytes += record.bytes();
         self.reserve.log_grew(record.bytes());
         self.unapplied.push(number, record);
     }
@@ -227,6 +241,7 @@ impl Disk {
             // The checkpoint had begun before the previous segment was full.
             self.complete_checkpoint()?;
         }
+        self.sync_journal()?;
         self.reserve.retry(|| self.journal.turn())?;
         self.is_turn_requested = false;
         if self.journal.segments.wants_checkpoint() { self.maybe_begin_checkpoint() } else { Ok(()) }
@@ -298,11 +313,21 @@ impl Disk {
     /// Like [`Disk::sync`], but fails instead of waiting for free space. That error is not final.
     pub(crate) fn try_sync(&mut self) -> io::Result<()> {
         self.write_withheld()?;
-        self.journal.sync()
+        self.try_sync_journal()
     }
 
     fn sync_journal(&mut self) -> io::Result<()> {
-        self.reserve.retry(|| self.journal.sync())
+        Arc::clone(&self.reserve).retry(|| self.try_sync_journal())
+    }
+
+    fn try_sync_journal(&mut self) -> io::Result<()> {
+        match self.unsynced_bytes {
+            // A sync without work says nothing about the disk.
+            0 => self.journal.sync()?,
+            bytes => self.timers.syncs.time(bytes, || self.journal.sync())?,
+        }
+        self.unsynced_bytes = 0;
+        Ok(())
     }
 
     fn write_withheld(&mut self) -> io::Result<()> {

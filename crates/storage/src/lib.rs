@@ -165,6 +165,7 @@ mod scan;
 mod sled_thread;
 mod snapshot;
 mod spill;
+mod stall;
 mod store;
 mod suspicion;
 mod trial;

@@ -16,6 +16,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use crate::journal::{self, Record};
 use crate::keys;
 use crate::reserve::{Reserve, now};
+use crate::stall::StallTimers;
 use crate::trial::{self, CopyRequest};
 use crate::truncation::TruncationWatch;
 
@@ -211,6 +212,7 @@ struct Shared {
     has_large: Arc<AtomicBool>,
     /// Set at each sign that another program has truncated sled's file. The watchdog clears it.
     may_sled_be_truncated: Arc<AtomicBool>,
+    timers: Arc<StallTimers>,
 }
 
 impl Shared {
@@ -239,8 +241,14 @@ pub(crate) struct SledThread {
 impl SledThread {
     /// Starts the thread. `file` is sled's file. `start` is the start number (how often the directory was opened), for
     /// [`UnappliedRecords::apply`].
-    pub(crate) fn start(db: sled::Db, file: File, start: u64, reserve: Arc<Reserve>) -> io::Result<Self> {
-        let mut handle = Self { shared: Arc::default(), thread: None };
+    pub(crate) fn start(
+        db: sled::Db,
+        file: File,
+        start: u64,
+        reserve: Arc<Reserve>,
+        timers: Arc<StallTimers>,
+    ) -> io::Result<Self> {
+        let mut handle = Self { shared: Arc::new(Shared { timers, ..Shared::default() }), thread: None };
         handle.restart(db, file, start, reserve)?;
         Ok(handle)
     }
@@ -395,7 +403,12 @@ fn run(shared: &Shared, db: &sled::Db, file: &File, start: u64, reserve: &Reserv
         look(&mut truncation);
         // After a failure no job is retried and no later job runs, because after a failed sync the kernel may have
         // dropped the pages and report success the next time.
-        let done = if has_failed { Ok(()) } else { work(job, db, file, start, reserve) };
+        let done = match job {
+            _ if has_failed => Ok(()),
+            // A copy takes as long as the file needs.
+            Job::Copy(_) => work(job, db, file, start, reserve),
+            _ => shared.timers.sled.time(cost_bytes as u64, || work(job, db, file, start, reserve)),
+        };
         truncation.record_job(cost_bytes, now());
         state = shared.state.lock();
         if let Err(error) = done {

@@ -102,7 +102,7 @@ impl Store {
             groups: Mutex::new(groups),
             durability: Mutex::default(),
             may_upgrade: AtomicBool::new(false),
-            health: DiskHealth::default(),
+            health: DiskHealth::new(Arc::clone(disk.timers())),
             samples: disk.journal_samples(),
             may_sled_be_truncated: disk.may_sled_be_truncated(),
             watchdog: std::sync::OnceLock::new(),

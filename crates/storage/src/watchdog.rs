@@ -6,6 +6,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -15,20 +16,12 @@ use rustix::io::Errno;
 
 use crate::journal::is_segment;
 use crate::reserve::now;
+use crate::stall::{STALLED_AFTER, STEP_STALLED_AFTER, StallTimers};
 use crate::suspicion::Suspicion;
 use crate::{Error, Identity, files};
 
 /// The pause between two checks.
 pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(2);
-/// A check that takes this long has found a disk that hangs. It writes one block.
-const CHECK_STALLED_AFTER: Duration = Duration::from_secs(5);
-/// The same for a round of the log thread, which may write hundreds of MB.
-const ROUND_STALLED_AFTER: Duration = Duration::from_secs(30);
-
-/// A sync of the journal may take [`CHECK_STALLED_AFTER`], and a second for each such amount of data.
-const SYNCED_BYTES_PER_SECOND: u64 = 20 << 20;
-/// For this long after a sync that has stalled, the next one is expected to stall too.
-const STALL_REMEMBERED: Duration = Duration::from_secs(10);
 
 /// The files and folders that keep their inode while the store is open.
 const PINNED: [&str; 4] = ["raft/db", "marks", "journal", "snap"];
@@ -45,7 +38,7 @@ const SLED_SETTINGS: &str = "raft/conf";
 pub(crate) struct DiskHealth {
     check_began: Mutex<Option<Instant>>,
     round_began: Mutex<Option<Instant>>,
-    sync: Mutex<JournalSync>,
+    timers: Arc<StallTimers>,
     found: Mutex<Option<DiskFault>>,
     /// How long the last probes have taken, the newest first.
     probe_times: Mutex<[Duration; 3]>,
@@ -54,26 +47,9 @@ pub(crate) struct DiskHealth {
     pub(crate) sled_suspicion: Mutex<Suspicion>,
 }
 
-/// The syncs of the journal, which may hang although the watchdog's own sync does not.
-#[derive(Clone, Copy, Default)]
-struct JournalSync {
-    /// From when on the running sync counts as stalled.
-    stalls_at: Option<Instant>,
-    /// When the last sync has ended, if it had stalled.
-    stall_ended: Option<Instant>,
-}
-
 impl DiskHealth {
-    /// Records that the log thread begins to sync this many bytes.
-    pub(crate) fn begin_sync(&self, at: Instant, bytes: u64) {
-        let limit = CHECK_STALLED_AFTER + Duration::from_secs(bytes / SYNCED_BYTES_PER_SECOND);
-        self.sync.lock().stalls_at = Some(at + limit);
-    }
-
-    /// Records the end of that sync.
-    pub(crate) fn end_sync(&self, at: Instant) {
-        let mut sync = self.sync.lock();
-        sync.stall_ended = sync.stalls_at.take().filter(|stalls_at| *stalls_at <= at).map(|_| at);
+    pub(crate) fn new(timers: Arc<StallTimers>) -> Self {
+        Self { timers, ..Self::default() }
     }
 
     /// Records when the log thread has begun to write; `None` when it is done.
@@ -95,11 +71,9 @@ impl DiskHealth {
     /// The present fault. A log that `waits_for_space` does not count as stalled.
     pub(crate) fn fault(&self, waits_for_space: bool) -> Option<DiskFault> {
         let exceeds = |began: &Mutex<Option<Instant>>, limit| began.lock().is_some_and(|at| now() - at >= limit);
-        let JournalSync { stalls_at, stall_ended } = *self.sync.lock();
-        let is_stalled = exceeds(&self.check_began, CHECK_STALLED_AFTER)
-            || !waits_for_space && stalls_at.is_some_and(|at| at <= now())
-            || stall_ended.is_some_and(|at| now() - at < STALL_REMEMBERED)
-            || !waits_for_space && exceeds(&self.round_began, ROUND_STALLED_AFTER);
+        let is_stalled = exceeds(&self.check_began, STALLED_AFTER)
+            || self.timers.is_stalled(waits_for_space)
+            || !waits_for_space && exceeds(&self.round_began, STEP_STALLED_AFTER);
         let damage = || self.sled_damage.lock().clone().map(DiskFault::Damaged);
         let doubt = || self.sled_suspicion.lock().obstacle().map(DiskFault::Unverified);
         self.found.lock().clone().or_else(damage).or_else(|| is_stalled.then_some(DiskFault::Stalled)).or_else(doubt)
@@ -155,7 +129,7 @@ impl Watchdog {
                 .map(|error| DiskFault::Unwritable(error.to_string())),
         };
         let began = health.check_began.lock().take();
-        if began.is_some_and(|at| now() - at >= CHECK_STALLED_AFTER) {
+        if began.is_some_and(|at| now() - at >= STALLED_AFTER) {
             tracing::info!("the disk of {} answers again", self.dir.display());
         }
         let before = std::mem::replace(&mut *health.found.lock(), fault.clone());
@@ -312,23 +286,9 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_of_the_journal_stalls_after_seconds_unless_it_is_large() {
-        let (health, began) = (DiskHealth::default(), now().checked_sub(2 * CHECK_STALLED_AFTER).unwrap());
-        health.begin_sync(began, 600 << 20);
-        assert_eq!(health.fault(false), None);
-        health.begin_sync(began, 100);
-        assert_eq!(health.fault(false), Some(DiskFault::Stalled));
-        health.end_sync(now());
-        health.begin_sync(now(), 100);
-        assert_eq!(health.fault(false), Some(DiskFault::Stalled), "until a sync is quick");
-        health.end_sync(now());
-        assert_eq!(health.fault(false), None);
-    }
-
-    #[test]
     fn a_long_round_is_a_stall_unless_it_waits_for_space() {
         let health = DiskHealth::default();
-        health.record_round(now().checked_sub(ROUND_STALLED_AFTER));
+        health.record_round(now().checked_sub(STEP_STALLED_AFTER));
         assert_eq!([health.fault(false), health.fault(true)], [Some(DiskFault::Stalled), None]);
     }
 }

@@ -116,8 +116,6 @@ pub(crate) struct Writer {
     swept: Instant,
     /// How many keys were written since the last removal of purged keys.
     written: usize,
-    /// How many bytes the journal has got since its last sync.
-    unsynced_bytes: u64,
 }
 
 /// Which thread runs a round.
@@ -160,7 +158,6 @@ impl Writer {
             marks_stale: false,
             swept: now(),
             written: 0,
-            unsynced_bytes: 0,
         }
     }
 
@@ -420,7 +417,6 @@ impl Writer {
         let record = self.plan.take();
         // Cap what one large entry adds to `written`, because its keys are later removed all at once too.
         self.written += record.insertion_count().min(ROUND_CHANGES_MAX);
-        self.unsynced_bytes += record.bytes();
         Some(record)
     }
 
@@ -438,10 +434,7 @@ impl Writer {
     }
 
     fn sync_with(&mut self, sync: fn(&mut Disk) -> io::Result<()>) -> io::Result<()> {
-        self.shared.health.begin_sync(now(), std::mem::take(&mut self.unsynced_bytes));
-        let synced = sync(&mut self.disk);
-        self.shared.health.end_sync(now());
-        synced?;
+        sync(&mut self.disk)?;
         self.sync_due = None;
         let durability = self.shared.durability.lock();
         let mut groups = self.shared.groups.lock();
@@ -460,7 +453,7 @@ impl Writer {
 
     fn write_marks(&mut self) -> io::Result<()> {
         self.marks_stale = false;
-        self.disk.reserve().retry(|| Ok(self.marks.write()?))
+        self.disk.reserve().retry(|| Ok(self.disk.timers().writes.time(0, || self.marks.write())?))
     }
 
     /// Does the background work: removes purged keys, frees segments of the journal, writes the `marks` file and commit

@@ -172,6 +172,9 @@ pub struct Process {
     /// How many slots have no master, or a failed one, in this node's view. It answers CLUSTERDOWN for them.
     #[prost(uint32, tag = "26")]
     pub failed_slots: u32,
+    /// A write or a sync hangs.
+    #[prost(bool, tag = "27")]
+    pub is_disk_stalled: bool,
 }
 /// Counts of durations.
 #[derive(serde::Serialize, serde::Deserialize)]

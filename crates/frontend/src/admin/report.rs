@@ -52,6 +52,7 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
             .sum(),
         disk_free_bytes: node.control.disk_space().map_or(0, |disk| disk.free_bytes),
         is_disk_full: replicas.iter().any(|replica| replica.shard.limits.disk.refuses_writes()),
+        is_disk_stalled: health::disk_fault(node) == Some(raft::DiskFault::Stalled),
         damaged_replicas: u32::try_from(node.control.quarantined().len()).unwrap_or(u32::MAX),
         has_too_few_replicas: replicas.iter().any(lacks_replicas),
         latency: Some(latency(node)),
