@@ -212,7 +212,7 @@ impl Run {
 
     /// Checks that all groups of a host have a leader, and that the host has each key or names a master that has it.
     async fn check_follows_winner(&self, host: usize, value: &str) -> Result<(), String> {
-        let probe = self.probe(host).ok_or(format!("host {host} has no topology"))?;
+        let probe = self.probe(host).ok_or_else(|| format!("host {host} has no topology"))?;
         if probe.meta.leader.is_none() || probe.meta.term < RECOVERED_TERM {
             return Err(format!("host {host} does not follow the recovered metadata group"));
         }
