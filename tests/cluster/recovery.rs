@@ -39,6 +39,12 @@ fn first_shard(nodes: &Nodes, admin: &Admin) -> (String, Vec<usize>) {
     (shards[0]["slots"].as_str().expect("a text").replace(' ', ","), places)
 }
 
+/// The backups of superseded replicas that a status names.
+fn saved_copies(status: &str) -> Vec<String> {
+    let path = |line: &str| Some(line.split_once("which the backup ")?.1.strip_suffix(" has")?.to_owned());
+    status.lines().filter_map(path).collect()
+}
+
 /// The two form a majority of the old groups, and nobody is ever reported as failed.
 #[test]
 #[ignore = "slow"]
@@ -123,8 +129,7 @@ fn lost_nodes_save_the_writes_that_they_have_taken_without_the_survivor() {
     std::fs::remove_file(obstacle).expect("it is the test's");
     let backups = wait_for("two backups", || {
         let (code, status, _) = admin.run("status");
-        let path = |line: &str| Some(line.split_once("which the backup ")?.1.strip_suffix(" has")?.to_owned());
-        Some(status.lines().filter_map(path).collect::<Vec<_>>()).filter(|paths| code == 0 && paths.len() == 2)
+        Some(saved_copies(&status)).filter(|paths| code == 0 && paths.len() == 2)
     });
     assert_eq!(count(&nodes, &[0, 1, 2], "old"), KEYS);
     for backup in backups {
@@ -190,6 +195,40 @@ fn the_survivor_of_a_recovery_does_not_start_once_the_lost_nodes_have_replaced_i
     assert_refuses_to_start(&mut nodes.list[2], "has removed this node");
     assert_eq!(count(&nodes, &[0, 1, 3], "continued"), KEYS);
     admin.await_well();
+}
+
+/// The larger side keeps the metadata group, and recovers a shard. The smaller side keeps that shard.
+#[test]
+#[ignore = "slow"]
+fn a_shard_that_was_recovered_without_the_recovered_metadata_group_is_saved_and_replaced() {
+    let mut nodes = Nodes::create_with(6, 1, &DIRECTIVES);
+    let (all, admin) = ([0, 1, 2, 3, 4, 5], Admin::of(&nodes.list));
+    admin.await_well();
+    let (slots, voters) = first_shard(&nodes, &admin);
+    let (small, large): (Vec<usize>, Vec<usize>) = all.into_iter().partition(|at| voters[..2].contains(at));
+    let recover_alone = |nodes: &mut Nodes, side: &[usize], value| {
+        let admin = Admin::of([&nodes.list[side[0]]]);
+        admin.await_status(6, "`cairn-admin recover`");
+        let answer = format!("{} of 6 nodes answer", side.len());
+        wait_for("all nodes of the side", || admin.run("status").1.contains(&answer).then_some(()));
+        wait_for("a recovery", || (admin.run("recover --force --allow-empty").0 == 0).then_some(()));
+        set_all(nodes, side, value);
+    };
+    small.iter().for_each(|at| nodes.list[*at].kill());
+    recover_alone(&mut nodes, &large, "large");
+    large.iter().for_each(|at| nodes.list[*at].kill());
+    small.iter().for_each(|at| nodes.list[*at].relaunch());
+    recover_alone(&mut nodes, &small, "small");
+    large.iter().for_each(|at| nodes.list[*at].relaunch());
+
+    let survivor = nodes.list[voters[2]].directory().display().to_string();
+    let backup = wait_for("the backup of the recovered copy", || {
+        let (code, status, _) = admin.run("status");
+        saved_copies(&status).into_iter().find(|path| code == 0 && path.starts_with(&format!("{survivor}/")))
+    });
+    assert_eq!(count(&nodes, &all, "small"), KEYS);
+    admin.does(&format!("restore {backup} --slots {slots} --skip-users --replace"));
+    assert!((1..KEYS).contains(&count(&nodes, &all, "large")));
 }
 
 #[test]

@@ -389,11 +389,18 @@ impl Cluster {
         }
     }
 
-    /// Drops the announcements of the leaders that `is_valid` rejects.
-    pub(crate) fn retain_announced(&self, is_valid: impl Fn(NodeId) -> bool) {
-        if self.overlay.lock().retain_leaders(is_valid) {
+    /// In a recovered cluster: drops the announcements in `earlier` that the topology has not confirmed since. They may
+    /// come from another history, whose terms can outrank those of the real leaders. Returns the unconfirmed ones that
+    /// remain, for the next call.
+    pub(crate) fn drop_unconfirmed_leaders(&self, earlier: &Overlay) -> Overlay {
+        let in_touch = self.meta().filter(|meta| !meta.is_cut_off()).and_then(|meta| meta.topology());
+        let Some(topology) = in_touch.filter(|topology| topology.generation(topology::Group::Meta) > 0) else {
+            return Overlay::default();
+        };
+        if self.overlay.lock().drop_leaders(&earlier.unconfirmed(&topology)) {
             self.renew();
         }
+        self.overlay.lock().unconfirmed(&topology)
     }
 
     /// Sends a request to every other node of the cluster, without waiting for answers. A node that misses the request

@@ -151,19 +151,22 @@ impl Overlay {
         is_news
     }
 
-    /// Drops the announcements of the leaders that `is_valid` rejects. Returns whether there were any.
-    pub fn retain_leaders(&mut self, is_valid: impl Fn(NodeId) -> bool) -> bool {
-        let before = self.leaders.len();
-        self.leaders.retain(|_, leader| is_valid(leader.node));
-        self.leaders.len() < before
-    }
-
-    /// Whether the view shows an announced leader instead of the topology's.
-    pub fn overrides_leader(&self, topology: &Topology) -> bool {
-        self.leaders.iter().any(|(shard, announced)| {
+    /// The announcements that the view shows instead of the topology's leaders, as an overlay of their own.
+    #[must_use]
+    pub fn unconfirmed(&self, topology: &Topology) -> Self {
+        let mut leaders = self.leaders.clone();
+        leaders.retain(|shard, announced| {
             let recorded = topology.shard(*shard).and_then(|shard| shard.leader);
             recorded.is_none_or(|recorded| recorded.term <= announced.term && recorded != *announced)
-        })
+        });
+        Self { leaders, ..Self::default() }
+    }
+
+    /// Drops the announcements that `these` has too. Returns whether there were any.
+    pub fn drop_leaders(&mut self, these: &Self) -> bool {
+        let before = self.leaders.len();
+        self.leaders.retain(|shard, leader| these.leaders.get(shard) != Some(leader));
+        self.leaders.len() < before
     }
 
     /// Records a node's health. Returns whether it has changed.

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use raft::{Clock as _, GroupId};
-use topology::{Group, ShardId, Topology};
+use raft::{Clock as _, GroupId, LogStore as _};
+use topology::{Group, ShardId, Topology, generation_of};
 
 use super::Reconciler;
 use super::superseded::close_replica;
@@ -19,10 +19,14 @@ use crate::peer::request::{ANSWER_WITHIN, ask_each};
 /// The pause after a save has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// Whether this replica belongs to an earlier generation of its shard.
-pub(super) fn is_superseded(topology: &Topology, held: &ManifestEntry) -> bool {
+/// Whether this replica belongs to an earlier generation of its shard, or to a recovery that the topology has missed.
+pub(super) fn is_superseded(reconciler: &Reconciler, topology: &Topology, held: &ManifestEntry) -> bool {
     let group = Group::Shard(ShardId(held.identity.group.0));
+    let term = reconciler.log_store.load(held.identity.group).ok().and_then(|log| log.term());
+    // A shard that has left the topology has no generation there.
+    let is_listed = topology.shard(ShardId(held.identity.group.0)).is_some();
     topology.recoveries().any(|(recovered, recovery)| recovered == group && held.since < recovery.version)
+        || is_listed && term.is_some_and(|term| generation_of(term) > topology.generation(group))
 }
 
 /// Closes these superseded replicas, and saves those with writes of their own. Returns whether they may be dropped.

@@ -99,7 +99,7 @@ async fn reconcile_replicas(reconciler: &Reconciler, topology: &Topology) -> io:
         !is_desired && !is_recovered_here && topology.version() >= *since
     };
     let (superseded, mut ended): (Vec<_>, Vec<_>) =
-        held.iter().filter(is_unwanted).partition(|held| lost_writes::is_superseded(topology, held));
+        held.iter().filter(is_unwanted).partition(|held| lost_writes::is_superseded(reconciler, topology, held));
     if !superseded.is_empty() && lost_writes::save(reconciler, topology, &superseded).await {
         ended.extend(superseded);
     }

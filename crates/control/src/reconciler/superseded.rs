@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft::{Group, GroupId, LogChange, LogStore, PeerAddress, ReplicaId};
-use topology::{NodeId, ShardId, Topology, generation_of};
+use topology::{Overlay, ShardId, Topology, generation_of};
 
 use super::Reconciler;
 use super::bootstrap::peer_address;
 use super::groups::start_meta;
-use crate::cluster::{Cluster, Meta};
+use crate::cluster::Meta;
 use crate::identity::manifest::ManifestEntry;
 use crate::peer::addresses::any_node_at;
 use crate::peer::messages::{Answer, Identity, Request};
@@ -38,7 +38,9 @@ const CLOSED_IN_VAIN: &str = "the cluster was recovered twice, and this node has
 /// Asks the other nodes for recoveries, for as long as the node runs.
 pub(super) async fn watch(reconciler: Reconciler) {
     let (node, cluster) = (&reconciler.node, reconciler.cluster());
+    let mut unconfirmed = Overlay::default();
     loop {
+        unconfirmed = cluster.drop_unconfirmed_leaders(&unconfirmed);
         let began = tokio::time::Instant::now();
         let notified = tokio::time::timeout(node.until_next(CHECK_EVERY), cluster.recovery.check_now.notified()).await;
         let may_have_missed = notified.is_ok() || began.elapsed() >= PAUSED_AFTER;
@@ -46,7 +48,7 @@ pub(super) async fn watch(reconciler: Reconciler) {
         let is_due = cluster.meta().is_some_and(|meta| {
             let lacks_contact =
                 || node.is_cut_off() || cluster.has_failed_nodes() || node.groups().iter().any(has_silent_member);
-            may_have_missed || meta.topology().is_none() || lacks_contact() || shows_unverified_leader(cluster)
+            may_have_missed || meta.topology().is_none() || lacks_contact() || holds_superseded(&reconciler)
         });
         if is_due && let Err(why) = check(&reconciler).await {
             return node.fail(why.to_string());
@@ -63,10 +65,10 @@ fn has_silent_member(group: &Group) -> bool {
     status.leads() && !others.all(is_heard)
 }
 
-/// Whether this node shows an announced leader in a recovered cluster. That leader may belong to another history.
-fn shows_unverified_leader(cluster: &Cluster) -> bool {
-    let recovered = cluster.topology().filter(|topology| topology.generation(topology::Group::Meta) > 0);
-    recovered.is_some_and(|topology| cluster.overlay.lock().overrides_leader(&topology))
+/// Whether this node still holds a replica that it has taken out of service.
+fn holds_superseded(reconciler: &Reconciler) -> bool {
+    let held = reconciler.node.local.manifest().shards;
+    held.iter().any(|held| reconciler.cluster().recovery.is_superseded(held.identity.replica))
 }
 
 /// Asks the other nodes once, and acts on their answers. Opens the metadata group if it gets a new replica.
@@ -77,29 +79,45 @@ pub(super) async fn check(reconciler: &Reconciler) -> io::Result<()> {
     let history = History::of(node, cluster)?;
     if let Some(history) = &history {
         history.check(node, &reconciler.transport, &reports).await?;
-        // The recoveries and the leaders of another history do not concern this one.
         reports.retain(|(_, report)| !history.is_rival(report));
-        let is_ally =
-            |id: NodeId| reports.iter().any(|(other, report)| other.node.0 == id.0 && history.is_ally(report));
-        if !node.is_cut_off() {
-            cluster.retain_announced(|leader| leader == cluster.me() || is_ally(leader));
-        }
     }
     let reports: Vec<Recoveries> = reports.into_iter().map(|(_, report)| report).collect();
-    let stored = cluster.recovery.last_topology.lock().clone().filter(|topology| topology.cluster().0 == meta.group.0);
-    let stored = stored.map(|topology| Recoveries::of(&topology, cluster.me()));
-    for held in node.local.manifest().shards {
-        let Identity { group, replica, .. } = held.identity;
-        if reports.iter().chain(&stored).any(|report| report.supersedes(&held)) {
-            if cluster.recovery.supersede(replica) {
-                tracing::warn!(%group, "the shard was recovered: this replica is superseded, and is not used as it is");
-            }
+    let (superseded, others) = find_superseded(reconciler, meta.group, &reports);
+    for Identity { group, replica, .. } in superseded {
+        if cluster.recovery.supersede(replica) {
+            tracing::warn!(%group, "the shard was recovered: this replica is superseded, and is not used as it is");
+        }
+        // The node may have got a new replica while it closed another one.
+        if node.local.manifest().identity(group).is_some_and(|held| held.replica == replica) {
             close_replica(reconciler, ShardId(group.0)).await;
-        } else if history.is_some() && is_closed_in_vain(reconciler, &held).await {
+        }
+    }
+    for held in others.iter().filter(|_| history.is_some()) {
+        if is_closed_in_vain(reconciler, held).await {
             return Err(io::Error::other(CLOSED_IN_VAIN));
         }
     }
     maybe_replace_meta(reconciler, meta, &reports).await
+}
+
+/// Splits this node's replicas of shards into the superseded ones and the others.
+///
+/// Only the newest generation of the metadata group counts. The nodes of an earlier one may have been cut off rather
+/// than lost, and may have recovered shards that the newest generation still uses as they were.
+fn find_superseded(reconciler: &Reconciler, of: GroupId, reports: &[Recoveries]) -> (Vec<Identity>, Vec<Identity>) {
+    let cluster = reconciler.cluster();
+    let report_of = |topology: Arc<Topology>| Recoveries::of(&topology, cluster.me());
+    let own = cluster.last_topology(of).map(report_of).unwrap_or_default();
+    let stored = cluster.recovery.last_topology.lock().clone().filter(|topology| topology.cluster().0 == of.0);
+    let stored = stored.map(report_of);
+    let generation = reports.iter().map(|report| report.meta_generation).fold(own.meta_generation, u64::max);
+    let is_superseded = |held: &ManifestEntry| {
+        let mut newest = reports.iter().chain(&stored).filter(|report| report.meta_generation == generation);
+        newest.any(|report| report.supersedes(held) || report.has_missed_recovery(&own, held))
+    };
+    let identities = |entries: Vec<ManifestEntry>| entries.into_iter().map(|held| held.identity).collect();
+    let (superseded, others) = reconciler.node.local.manifest().shards.into_iter().partition(is_superseded);
+    (identities(superseded), identities(others))
 }
 
 async fn ask_for_recoveries(reconciler: &Reconciler, group: GroupId) -> Vec<(PeerAddress, Recoveries)> {
@@ -119,8 +137,8 @@ async fn ask_for_recoveries(reconciler: &Reconciler, group: GroupId) -> Vec<(Pee
 }
 
 /// Whether this replica was closed for the recovery of another history, while this node's history still counts on it.
-async fn is_closed_in_vain(reconciler: &Reconciler, held: &ManifestEntry) -> bool {
-    let (cluster, Identity { group, replica, .. }) = (reconciler.cluster(), &held.identity);
+async fn is_closed_in_vain(reconciler: &Reconciler, held: &Identity) -> bool {
+    let (cluster, Identity { group, replica, .. }) = (reconciler.cluster(), held);
     let is_listed = || {
         let listed = |topology: Arc<Topology>| Some(topology.shard(ShardId(group.0))?.replica_on(cluster.me())?.id);
         cluster.topology().and_then(listed).is_some_and(|id| id.0 == replica.0)

@@ -52,7 +52,7 @@ impl History {
     }
 
     /// Whether the node with this report belongs to this history.
-    pub(crate) fn is_ally(&self, report: &Recoveries) -> bool {
+    fn is_ally(&self, report: &Recoveries) -> bool {
         report.meta_generation == self.generation && report.meta_replica == Some(self.replica)
     }
 

@@ -85,4 +85,11 @@ impl Recoveries {
     pub(crate) fn supersedes(&self, held: &ManifestEntry) -> bool {
         self.shards.iter().any(|(shard, version)| *shard == held.identity.group && held.since < *version)
     }
+
+    /// Whether this replica stems from a recovery in `own`, which this later generation has never had.
+    pub(crate) fn has_missed_recovery(&self, own: &Self, held: &ManifestEntry) -> bool {
+        let version = |of: &Self| of.shards.iter().find(|(shard, _)| *shard == held.identity.group).map(|(_, at)| *at);
+        self.meta_generation > own.meta_generation
+            && version(own).is_some_and(|own| own <= held.since && version(self) < Some(own))
+    }
 }

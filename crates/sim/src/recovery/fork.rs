@@ -3,8 +3,9 @@
 //! 1. The network splits into two sides and single bystanders. Each side is recovered, and writes its own value.
 //!    A bystander may meet the second side for a while, and that side may then be lost.
 //! 2. The links return one by one, while a supervisor restarts the nodes that exit.
-//! 3. The nodes of one side must run, and those of the other side must refuse to start. Every node that runs must be in
-//!    touch with the metadata group, and lead its clients to the values of the first side.
+//! 3. If one side has kept the majority of the metadata group, and has recovered only shards, the other side wins, and
+//!    all nodes must run. Otherwise either side wins, and the nodes of the other one must refuse to start.
+//! 4. Every node that runs must be in touch with the metadata group, and lead its clients to the winner's values.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -56,16 +57,23 @@ enum Visit {
 impl Fork {
     pub(super) fn draw(seed: Seed, hosts: usize) -> Self {
         let size = |side| 1 + usize::from(hosts > 3 && seed.of("side size", side).is_multiple_of(2));
+        let (sizes, is_large) = match seed.of("large side", 0) % 8 {
+            0 if hosts > 3 => ([3, 3], true),
+            1 if hosts > 3 => ([3, 2], true),
+            2 if hosts > 3 => ([1, 4], true),
+            _ => ([size(0), size(1)], false),
+        };
         Self {
-            sizes: [size(0), size(1)],
+            sizes,
             heals_within_ms: 1 << (seed.of("healing", 0) % 12),
             announces: seed.of("announces", 0).is_multiple_of(2),
             visit: match seed.of("visit", 0) % 3 {
+                _ if sizes[0] + sizes[1] == hosts => None,
                 0 => None,
                 1 => Some(Visit::Brief),
                 _ => Some(Visit::Long),
             },
-            loses_second: seed.of("loses second", 0).is_multiple_of(4),
+            loses_second: !is_large && seed.of("loses second", 0).is_multiple_of(4),
         }
     }
 }
@@ -129,6 +137,8 @@ impl Run {
             self.recover().await?;
             self.write_all(value).await?;
         }
+        let has_recovered = |host: &usize| self.probe(*host).is_some_and(|probe| probe.meta.term >= RECOVERED_TERM);
+        let with_majority = sides.iter().position(|side| !side.iter().any(has_recovered));
         if fork.announces {
             self.announce_leaders(&sides[1]).await?;
         }
@@ -147,13 +157,18 @@ impl Run {
         self.reunite(fork, is_late, &mut supervisor).await?;
         self.avoided = supervisor.given_way;
         self.avoided.iter().for_each(|host| self.harness.hosts.borrow_mut().all[*host].cut_power());
-        let [runs_first, runs_second] = sides.each_ref().map(|side| side.is_disjoint(&self.avoided));
-        let (loser, value) = if runs_first { (&sides[1], VALUES[0]) } else { (&sides[0], VALUES[1]) };
-        if runs_first == runs_second || !loser.is_subset(&self.avoided) {
-            return Err(format!("of the sides {sides:?}, the hosts {:?} have given way", self.avoided));
-        }
+        let winner = match (with_majority, sides.each_ref().map(|side| side.is_disjoint(&self.avoided))) {
+            (Some(loser), _) if self.avoided.is_empty() => 1 - loser,
+            (None, [true, false]) if sides[1].is_subset(&self.avoided) => 0,
+            (None, [false, true]) if sides[0].is_subset(&self.avoided) => 1,
+            _ => return Err(format!("of the sides {sides:?}, the hosts {:?} have given way", self.avoided)),
+        };
         for host in self.usable_hosts() {
-            self.check_follows_winner(host, value).await?;
+            self.check_follows_winner(host, VALUES[winner]).await?;
+        }
+        if self.avoided.is_empty() {
+            self.write_all("new").await?;
+            self.check_end().await?;
         }
         Ok(())
     }

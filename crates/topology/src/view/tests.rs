@@ -63,8 +63,8 @@ fn a_dropped_announcement_uncovers_the_leader_of_the_topology() {
     for (term, leader, overrides) in [(4, 4, false), (5, 1, false), (5, 4, true), (6, 4, true)] {
         let mut overlay = Overlay::default();
         overlay.announce(shard(1), term, node(leader));
-        assert_eq!(overlay.overrides_leader(&world.topology), overrides);
-        assert_eq!(overlay.retain_leaders(|announced| announced == node(1)), leader != 1);
+        let unconfirmed = overlay.unconfirmed(&world.topology);
+        assert_eq!(overlay.drop_leaders(&unconfirmed), overrides);
         assert_eq!(View::new(&world.topology, &overlay).leader(shard(1)).unwrap().node, node(1));
     }
 }
