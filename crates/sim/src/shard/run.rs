@@ -307,7 +307,9 @@ impl Run {
         for host in &hosts.all {
             let Some(node) = host.node() else { return false };
             let status = node.status();
-            if status.voters.len() != hosts.count() || status.is_joint() || !status.learners.is_empty() {
+            // A power cut can undo a membership that is not committed, and the one before it may count on a lost disk.
+            let is_settled = status.is_membership_committed && !status.is_joint();
+            if status.voters.len() != hosts.count() || !is_settled || !status.learners.is_empty() {
                 return false;
             }
             probes.push(node.probe());
