@@ -145,7 +145,7 @@ fn transactions_across_shards_hold() {
 }
 
 /// A cluster continues from its best surviving copies, and lost nodes never use their old replicas.
-/// Seeds 3, 5 and 89 recover it twice.
+/// Seeds 3, 5 and 89 recover both sides of a partition.
 #[test]
 #[ignore = "slow"]
 fn a_cluster_is_recovered() {

@@ -118,6 +118,8 @@ async fn reconcile_replicas(reconciler: &Reconciler, topology: &Topology) -> io:
             initial_voters: Vec::new(),
         };
         decision::begin_fresh(&reconciler.log_store, identity.group).await?;
+        // The node may have dropped this replica for a recovery that the present topology has missed.
+        cluster.recovery.reuse(identity.replica);
         // Store the replica BEFORE it is opened: a node must never forget that it holds a voter.
         let held = ManifestEntry { identity: identity.clone(), since: topology.version() };
         reconciler.node.local.change_manifest(|manifest| manifest.shards.push(held))?;

@@ -53,6 +53,11 @@ impl RecoveryState {
         self.superseded.lock().insert(replica)
     }
 
+    /// Removes that mark, for an empty replica that gets the id of one that the node has dropped.
+    pub(crate) fn reuse(&self, replica: ReplicaId) {
+        self.superseded.lock().remove(&replica);
+    }
+
     pub(crate) fn is_superseded(&self, replica: ReplicaId) -> bool {
         self.superseded.lock().contains(&replica)
     }
