@@ -1,5 +1,7 @@
 //! `cairn-admin recover` in a running cluster. The simulator's mode `--recovery` adds faults during the recovery.
 
+use std::path::Path;
+
 use crate::backup::tool::Tool;
 use crate::harness::nodes::{Nodes, address};
 use crate::harness::server::{CAIRN, Process, answers, free_port};
@@ -206,25 +208,25 @@ fn a_shard_that_was_recovered_without_the_recovered_metadata_group_is_saved_and_
     admin.await_well();
     let (slots, voters) = first_shard(&nodes, &admin);
     let (small, large): (Vec<usize>, Vec<usize>) = all.into_iter().partition(|at| voters[..2].contains(at));
-    let recover_alone = |nodes: &mut Nodes, side: &[usize], value| {
+    let recover_alone = |nodes: &Nodes, side: &[usize], value| {
+        wait_for("a node that answers", || answers(nodes.list[side[0]].port).then_some(()));
         let admin = Admin::of([&nodes.list[side[0]]]);
-        admin.await_status(6, "`cairn-admin recover`");
         let answer = format!("{} of 6 nodes answer", side.len());
         wait_for("all nodes of the side", || admin.run("status").1.contains(&answer).then_some(()));
         wait_for("a recovery", || (admin.run("recover --force --allow-empty").0 == 0).then_some(()));
         set_all(nodes, side, value);
     };
     small.iter().for_each(|at| nodes.list[*at].kill());
-    recover_alone(&mut nodes, &large, "large");
+    recover_alone(&nodes, &large, "large");
     large.iter().for_each(|at| nodes.list[*at].kill());
     small.iter().for_each(|at| nodes.list[*at].relaunch());
-    recover_alone(&mut nodes, &small, "small");
+    recover_alone(&nodes, &small, "small");
     large.iter().for_each(|at| nodes.list[*at].relaunch());
 
-    let survivor = nodes.list[voters[2]].directory().display().to_string();
+    let survivor = nodes.list[voters[2]].directory().path().to_owned();
     let backup = wait_for("the backup of the recovered copy", || {
         let (code, status, _) = admin.run("status");
-        saved_copies(&status).into_iter().find(|path| code == 0 && path.starts_with(&format!("{survivor}/")))
+        saved_copies(&status).into_iter().find(|path| code == 0 && Path::new(path).starts_with(&survivor))
     });
     assert_eq!(count(&nodes, &all, "small"), KEYS);
     admin.does(&format!("restore {backup} --slots {slots} --skip-users --replace"));
