@@ -15,7 +15,7 @@ pub(crate) fn superseded(rival: &control::Rival) -> String {
     format!(
         "{rival}, and this server has other data. REPLICAOF with the master's address replaces that data. \
          REPLICAOF NO ONE makes this server a separate master. With initial-members, restart it with an empty dir \
-         instead"
+         instead. To keep the data, first stop it and run `cairn-admin recover --dir DIR --output BACKUP`"
     )
 }
 
