@@ -111,9 +111,11 @@ fn find_superseded(reconciler: &Reconciler, of: GroupId, reports: &[Recoveries])
     let stored = cluster.recovery.last_topology.lock().clone().filter(|topology| topology.cluster().0 == of.0);
     let stored = stored.map(report_of);
     let generation = reports.iter().map(|report| report.meta_generation).fold(own.meta_generation, u64::max);
-    let is_superseded = |held: &ManifestEntry| {
+    let is_superseded = |ManifestEntry { identity, since }: &ManifestEntry| {
         let mut newest = reports.iter().chain(&stored).filter(|report| report.meta_generation == generation);
-        newest.any(|report| report.supersedes(held) || report.has_missed_recovery(&own, held))
+        newest.any(|report| {
+            report.supersedes(identity.group, *since) || report.has_missed_recovery(&own, identity.group, *since)
+        })
     };
     let identities = |entries: Vec<ManifestEntry>| entries.into_iter().map(|held| held.identity).collect();
     let (superseded, others) = reconciler.node.local.manifest().shards.into_iter().partition(is_superseded);

@@ -9,7 +9,6 @@ use raft::{GroupId, ReplicaId};
 use tokio::sync::{Notify, mpsc, oneshot};
 use topology::{Group, LoggedSlots, NodeId, Topology};
 
-use crate::identity::manifest::ManifestEntry;
 use crate::not_done::NotDone;
 
 /// The slots of the surviving replicas, and the sender for the new generation of the metadata group.
@@ -86,15 +85,19 @@ impl Recoveries {
         }
     }
 
-    /// Whether the shard of this replica was recovered after the replica was placed.
-    pub(crate) fn supersedes(&self, held: &ManifestEntry) -> bool {
-        self.shards.iter().any(|(shard, version)| *shard == held.identity.group && held.since < *version)
+    /// Whether a shard was recovered after its replica was placed, at the topology version `since`.
+    pub(crate) fn supersedes(&self, shard: GroupId, since: u64) -> bool {
+        self.version_of(shard) > Some(since)
     }
 
-    /// Whether this replica stems from a recovery in `own`, which this later generation has never had.
-    pub(crate) fn has_missed_recovery(&self, own: &Self, held: &ManifestEntry) -> bool {
-        let version = |of: &Self| of.shards.iter().find(|(shard, _)| *shard == held.identity.group).map(|(_, at)| *at);
+    /// Whether such a replica stems from a recovery in `own`, which this later generation has never had.
+    pub(crate) fn has_missed_recovery(&self, own: &Self, shard: GroupId, since: u64) -> bool {
         self.meta_generation > own.meta_generation
-            && version(own).is_some_and(|own| own <= held.since && version(self) < Some(own))
+            && own.version_of(shard).is_some_and(|version| version <= since && self.version_of(shard) < Some(version))
+    }
+
+    /// The topology version of a shard's last recovery.
+    fn version_of(&self, shard: GroupId) -> Option<u64> {
+        self.shards.iter().find(|(recovered, _)| *recovered == shard).map(|(_, version)| *version)
     }
 }
