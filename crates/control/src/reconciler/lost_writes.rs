@@ -21,12 +21,15 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// Whether this replica belongs to an earlier generation of its shard, or to a recovery that the topology has missed.
 pub(super) fn is_superseded(reconciler: &Reconciler, topology: &Topology, held: &ManifestEntry) -> bool {
-    let group = Group::Shard(ShardId(held.identity.group.0));
-    let term = reconciler.log_store.load(held.identity.group).ok().and_then(|log| log.term());
-    // A shard that has left the topology has no generation there.
-    let is_listed = topology.shard(ShardId(held.identity.group.0)).is_some();
-    topology.recoveries().any(|(recovered, recovery)| recovered == group && held.since < recovery.version)
-        || is_listed && term.is_some_and(|term| generation_of(term) > topology.generation(group))
+    let shard = ShardId(held.identity.group.0);
+    let log = reconciler.log_store.load(held.identity.group);
+    let was_recovered =
+        |group| topology.recoveries().any(|(recovered, recovery)| recovered == group && held.since < recovery.version);
+    let is_ahead =
+        |term| topology.shard(shard).is_some() && generation_of(term) > topology.generation(Group::Shard(shard));
+    // The term alone proves nothing, because a restored log keeps the terms of its backup.
+    was_recovered(Group::Shard(shard))
+        || was_recovered(Group::Meta) && log.is_ok_and(|log| log.term().is_some_and(is_ahead))
 }
 
 /// Closes these superseded replicas, and saves those with writes of their own. Returns whether they may be dropped.
