@@ -19,17 +19,16 @@ use crate::peer::request::{ANSWER_WITHIN, ask_each};
 /// The pause after a save has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// Whether this replica belongs to an earlier generation of its shard, or to a recovery that the topology has missed.
+/// Whether this replica, which the topology does not list, belongs to an earlier generation of its shard. Also true if
+/// it may stem from a recovery of its shard that the recovered metadata group has missed.
 pub(super) fn is_superseded(reconciler: &Reconciler, topology: &Topology, held: &ManifestEntry) -> bool {
     let shard = ShardId(held.identity.group.0);
-    let log = reconciler.log_store.load(held.identity.group);
     let was_recovered =
         |group| topology.recoveries().any(|(recovered, recovery)| recovered == group && held.since < recovery.version);
-    let is_ahead =
-        |term| topology.shard(shard).is_some() && generation_of(term) > topology.generation(Group::Shard(shard));
-    // The term alone proves nothing, because a restored log keeps the terms of its backup.
+    let log = reconciler.log_store.load(held.identity.group);
+    let has_recovered_log = log.is_ok_and(|log| log.term().is_some_and(|term| generation_of(term) > 0));
     was_recovered(Group::Shard(shard))
-        || was_recovered(Group::Meta) && log.is_ok_and(|log| log.term().is_some_and(is_ahead))
+        || was_recovered(Group::Meta) && has_recovered_log && topology.shard(shard).is_some()
 }
 
 /// Closes these superseded replicas, and saves those with writes of their own. Returns whether they may be dropped.
