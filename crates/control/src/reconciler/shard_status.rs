@@ -94,8 +94,8 @@ pub(super) async fn watch(reconciler: Reconciler, shard: ShardId, replica: Arc<R
     }
 }
 
-/// Whether a change of the routes alone may need an action. A hidden leader may end up announcing itself. In a recovered
-/// cluster, the announcement of another history may have covered that of the shard's leader, until it was dropped.
+/// Whether [`watch`] must also wake when only the routes change. That happens when a hidden leader announces itself.
+/// It also happens when a recovered cluster drops an announcement: the real leader must then be announced again.
 fn watches_routes(reconciler: &Reconciler, replica: &Replica) -> bool {
     replica.shard.role.serving_state() == ServingState::Awaiting
         || reconciler.cluster().topology().is_some_and(|topology| topology.generation(topology::Group::Meta) > 0)

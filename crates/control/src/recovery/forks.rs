@@ -84,8 +84,8 @@ impl History {
         if rivals.is_empty() || self.outweighs(node, cluster, reports, &rivals) {
             return Ok(());
         }
-        // Both histories may find that they are the weaker one, because they count at different moments. A leader
-        // that is about to exit answers no rival, so that only one of them does.
+        // Both histories may find that they are the weaker one, because they count at different moments. So a leader
+        // that is about to exit stops answering `Knows`, and the other history stays.
         cluster.recovery.is_giving_way.store(true, Ordering::Relaxed);
         if let Some(leader) = self.find_leader(node, transport, &rivals, Answer::Accepted(None)).await {
             return Err(forked(&leader, "belongs to another recovery of the cluster"));

@@ -52,7 +52,7 @@ impl RecoveryState {
         self.superseded.lock().insert(replica)
     }
 
-    /// Removes that mark, for an empty replica that gets the id of one that the node has dropped.
+    /// Clears the superseded mark of a replica id, so that a fresh replica can be opened with that id.
     pub(crate) fn reuse(&self, replica: ReplicaId) {
         self.superseded.lock().remove(&replica);
     }
@@ -90,7 +90,7 @@ impl Recoveries {
         self.version_of(shard) > Some(since)
     }
 
-    /// Whether such a replica stems from a recovery in `own`, which this later generation has never had.
+    /// Whether this report is of a later generation than `own`, and lacks the recovery that has placed the replica.
     pub(crate) fn has_missed_recovery(&self, own: &Self, shard: GroupId, since: u64) -> bool {
         self.meta_generation > own.meta_generation
             && own.version_of(shard).is_some_and(|version| version <= since && self.version_of(shard) < Some(version))

@@ -38,7 +38,7 @@ pub(crate) struct Fork {
     sizes: [usize; 2],
     /// The links return within this time.
     heals_within_ms: u64,
-    /// The second side restarts when its messages already arrive, so the others hear of leaders with higher terms.
+    /// The second side restarts while the others can hear it, so they learn of leaders with higher terms.
     announces: bool,
     visit: Option<Visit>,
     /// The second side is off for good when the links return.
@@ -150,7 +150,7 @@ impl Run {
             sides[1].iter().for_each(|host| self.harness.hosts.borrow_mut().all[*host].cut_power());
             supervisor.given_way.extend(&sides[1]);
         }
-        // After a visit, only the first side hears the visitor at first, and no side hears the other bystanders.
+        // After a visit, all links of the bystanders return late, except those between the visitor and the first side.
         let is_late = |one, other| {
             fork.visit.is_some() && bystanders.contains(&one) && (one != bystanders[0] || !sides[0].contains(&other))
         };
@@ -225,7 +225,8 @@ impl Run {
         supervisor.watch(self, SETTLED_WITHIN).await
     }
 
-    /// Checks that all groups of a host have a leader, and that the host has each key or names a master that has it.
+    /// Checks that a host follows the recovered metadata group, and has opened its voters. It must also have each key,
+    /// or name a master that has it.
     async fn check_follows_winner(&self, host: usize, value: &str) -> Result<(), String> {
         let probe = self.probe(host).ok_or_else(|| format!("host {host} has no topology"))?;
         if probe.meta.leader.is_none() || probe.meta.term < RECOVERED_TERM {

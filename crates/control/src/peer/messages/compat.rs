@@ -18,7 +18,7 @@ use crate::upgrade::formats::{Formats, NodeFormats};
 
 pub(super) const VERSION: u8 = 1;
 const PROTO: u8 = 100;
-/// The refusal that stands for [`Answer::Removed`]. Nodes up to version 0.3.0 take it for any other refusal.
+/// The refusal that stands for [`Answer::Removed`]. Nodes up to version 0.3.0 read it as an ordinary refusal.
 const WAS_REMOVED: &str = "it was removed from the cluster";
 
 impl Request {
