@@ -394,7 +394,7 @@ impl Cluster {
     /// remain, for the next call.
     pub(crate) fn drop_unconfirmed_leaders(&self, earlier: &Overlay) -> Overlay {
         let in_touch = self.meta().filter(|meta| !meta.is_cut_off()).and_then(|meta| meta.topology());
-        let Some(topology) = in_touch.filter(|topology| topology.generation(topology::Group::Meta) > 0) else {
+        let Some(topology) = in_touch.filter(|topology| topology.is_recovered()) else {
             return Overlay::default();
         };
         if self.overlay.lock().drop_leaders(&earlier.unconfirmed(&topology)) {

@@ -64,6 +64,8 @@ pub struct ClusterProbe {
     pub stopping: Vec<NodeId>,
     /// The replicas of shards on this node, in the order of the shards.
     pub replicas: Vec<ReplicaProbe>,
+    /// Whether this process has closed a replica for a recovery that has not lasted.
+    pub has_reinstated: bool,
 }
 
 /// The highest log id that the home shard's voter on node `by` has acknowledged, as far as this node knows.
@@ -101,6 +103,7 @@ pub fn cluster_probe(control: &ControlPlane) -> Option<ClusterProbe> {
         homes: topology.nodes().iter().map(|(id, node)| (NodeId(id.0), GroupId(node.home.0))).collect(),
         stopping: cluster.stopping(now_ns).into_iter().map(|node| NodeId(node.0)).collect(),
         replicas: cluster.replicas().into_iter().map(replica).collect(),
+        has_reinstated: cluster.recovery.marks.has_reinstated(),
     })
 }
 

@@ -31,7 +31,8 @@
 //! - `leader_transfer` makes a replica the leader (CLUSTER FAILOVER).
 //! - `hidden_leader` takes shards away from a node that is about to replace a lost one.
 //! - `recover_shard`, `missed_migrations` and `recover_meta` continue a group that has lost its majority, and `superseded`
-//!   takes its former replicas out of service. `lost_writes` saves them.
+//!   takes its former replicas out of service. `lost_writes` saves them, and `superseded_meta` replaces that of the
+//!   metadata group.
 
 mod bootstrap;
 mod capacity;
@@ -59,6 +60,7 @@ mod shard_leader;
 mod shard_status;
 mod start;
 mod superseded;
+mod superseded_meta;
 mod throttle;
 
 use std::sync::Arc;

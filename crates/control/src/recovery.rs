@@ -5,11 +5,12 @@
 //! - The metadata group cannot commit that change. So the chosen node first forces its log, and then proposes the change
 //!   as the new leader (`reconciler/recover_meta.rs`).
 //! - A replica of an earlier generation is *superseded*. Its node learns that from the topology, or by asking the other
-//!   nodes, and never opens it again (`reconciler/superseded.rs`).
+//!   nodes, and closes it (`reconciler/superseded.rs`).
 //!
 //! Lost nodes that return together, and reach no other node, cannot learn of the recovery. If they continue on their own,
-//! the cluster may have two histories ([`forks`]).
+//! the cluster may have two histories ([`forks`]). A replica that was closed for the one that ends is *reinstated*.
 
 pub(crate) mod forks;
+pub(crate) mod marks;
 pub(crate) mod requests;
 pub(crate) mod state;

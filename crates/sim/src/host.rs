@@ -151,6 +151,13 @@ impl Host {
         }
     }
 
+    /// Removes `initial-members`, which must be the last flag, for all later starts.
+    pub(crate) fn drop_initial_members(&mut self) {
+        let flags = &mut self.part.flags;
+        flags.truncate(flags.iter().position(|flag| flag == "--initial-members").expect("the host has the flag"));
+        self.part.member_index = None;
+    }
+
     /// The id of the node whose data is on the disk.
     pub(crate) fn id(&self) -> NodeId {
         self.id

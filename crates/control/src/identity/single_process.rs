@@ -251,6 +251,9 @@ pub(crate) async fn answer(node: Arc<ControlPlane>, request: Request) -> Answer 
     match request {
         Request::NodeAddress(of, other, address) => {
             duplicates::check_address_claim(&node, other, &address);
+            if let Some(cluster) = node.cluster().filter(|_| node.shared_group() == Some(of)) {
+                cluster.recovery.add_contact(&address);
+            }
             check_address(&node, of, other, &address).await
         }
         Request::AddressOf(of, other) if node.shared_group() == Some(of) => {

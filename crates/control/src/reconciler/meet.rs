@@ -292,7 +292,7 @@ async fn switch_cluster(reconciler: &Reconciler, joining: &Joining) {
     if !is_in_progress(reconciler, joining) {
         return;
     }
-    *cluster.recovery.admitted_by.lock() = Some(joining.address.clone());
+    cluster.recovery.add_contact(&joining.address);
     let (old, own_functions) = (cluster.meta(), current_functions(&reconciler.node).unwrap_or_default());
     let local_users = reconciler.node.config.users();
     let identity =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platform::tasks;
-use raft::{Class, Clock, Transport};
+use raft::{Class, Clock, LogStore, Transport};
 use topology::{MigrationPhase, ShardId, Topology};
 
 use super::groups::end_replica;
@@ -98,8 +98,10 @@ async fn reconcile_replicas(reconciler: &Reconciler, topology: &Topology) -> io:
         // A topology that is older than the replica does not list it either, so only a newer one can remove it.
         !is_desired && !is_recovered_here && topology.version() >= *since
     };
-    let (superseded, mut ended): (Vec<_>, Vec<_>) =
-        held.iter().filter(is_unwanted).partition(|held| lost_writes::is_superseded(reconciler, topology, held));
+    let is_superseded = |held: &&ManifestEntry| {
+        lost_writes::is_superseded(topology, held, &reconciler.log_store.load(held.identity.group))
+    };
+    let (superseded, mut ended): (Vec<_>, Vec<_>) = held.iter().filter(is_unwanted).partition(is_superseded);
     if !superseded.is_empty() && lost_writes::save(reconciler, topology, &superseded).await {
         ended.extend(superseded);
     }
@@ -107,8 +109,8 @@ async fn reconcile_replicas(reconciler: &Reconciler, topology: &Topology) -> io:
         end_replica(reconciler, ShardId(held.identity.group.0)).await?;
     }
     for (shard, replica) in desired {
-        let has = |held: &ManifestEntry| held.identity.group.0 == shard.0;
-        if reconciler.node.local.manifest().shards.iter().any(has) {
+        if let Some(held) = reconciler.node.local.manifest().identity(raft::GroupId(shard.0)) {
+            maybe_reopen(reconciler, held);
             continue;
         }
         let identity = Identity {
@@ -119,7 +121,7 @@ async fn reconcile_replicas(reconciler: &Reconciler, topology: &Topology) -> io:
         };
         decision::begin_fresh(&reconciler.log_store, identity.group).await?;
         // The node may have dropped this replica for a recovery that the present topology has missed.
-        cluster.recovery.reuse(identity.replica);
+        cluster.recovery.marks.reuse(identity.replica);
         // Store the replica BEFORE it is opened: a node must never forget that it holds a voter.
         let held = ManifestEntry { identity: identity.clone(), since: topology.version() };
         reconciler.node.local.change_manifest(|manifest| manifest.shards.push(held))?;
@@ -133,4 +135,19 @@ async fn reconcile_replicas(reconciler: &Reconciler, topology: &Topology) -> io:
         reconciler.node.set_home(home);
     }
     Ok(())
+}
+
+/// Opens a replica again if it was reinstated. Only the main loop may do that, because it also saves and removes
+/// superseded replicas.
+fn maybe_reopen(reconciler: &Reconciler, identity: &Identity) {
+    let (cluster, group) = (reconciler.cluster(), identity.group);
+    if !cluster.recovery.marks.is_reinstated(identity.replica) {
+        return;
+    }
+    tracing::warn!(%group, "the recovery that had superseded this replica has given way: the replica is used again");
+    cluster.recovery.marks.reuse(identity.replica);
+    // A replica that was still being opened has not been closed.
+    if cluster.replica(ShardId(group.0)).is_none() {
+        tasks::spawn(open_or_replace(reconciler.clone(), identity.clone()));
+    }
 }

@@ -9,7 +9,7 @@ use topology::{LoggedSlots, WITH_RECOVERIES, first_term, generation_of};
 use super::Reconciler;
 use super::groups::open_meta;
 use super::members::member_at;
-use super::superseded::close_meta;
+use super::superseded_meta::close_meta;
 use crate::not_done::NotDone;
 use crate::peer::messages::Identity;
 use crate::peer::request::ANSWER_WITHIN;

@@ -37,7 +37,7 @@ pub(super) async fn maybe_recover(reconciler: &Reconciler, shard: ShardId) -> io
     let Some(replica) = pending_voter(reconciler, &topology, shard) else { return Ok(()) };
     let former = node.local.manifest().identity(group).map(|held| held.replica);
     if let Some(former) = former {
-        cluster.recovery.supersede(former);
+        cluster.recovery.marks.supersede(former);
     }
     if !close_replica(reconciler, shard).await {
         return Ok(());

@@ -68,7 +68,8 @@ pub(super) async fn open_or_replace(reconciler: Reconciler, identity: Identity) 
     let is_same = |held: &Identity| (held.group, held.replica) == (identity.group, identity.replica);
     let is_held = || node.local.manifest().shards.iter().any(|held| is_same(&held.identity));
     // The node has left its cluster, the topology has already replaced the replica, or its shard was recovered.
-    let is_over = || !is_held() || reconciler.cluster().recovery.is_superseded(identity.replica);
+    let was_superseded = reconciler.cluster().recovery.marks.watch(identity.replica);
+    let is_over = || !is_held() || was_superseded();
     let Some(decision) = unless(is_over, decide_quarantine(&reconciler, &identity, shard)).await else { return };
     let done = match decision {
         Ok(QuarantineDecision::Usable) if is_held() => open_replica(&reconciler, identity.clone()).await,
@@ -178,7 +179,8 @@ async fn ask_until_heard(reconciler: &Reconciler, identity: &Identity) -> io::Re
     // Ask all members of the metadata group, which means all nodes, because the voters may be gone for good.
     let others = elsewhere(reconciler, &StoredMembers::read(store, identity.group).await?);
     let is_current = || node.local.manifest().meta.as_ref() == Some(identity);
-    let is_over = || !is_current() || reconciler.cluster().recovery.is_superseded(identity.replica);
+    let was_superseded = reconciler.cluster().recovery.marks.watch(identity.replica);
+    let is_over = || !is_current() || was_superseded();
     if unless(is_over, decision::check(node, store, transport, identity, &others)).await.transpose()? == Some(true) {
         return Err(io::Error::other("the data directory is an older copy: started again, this node gets a fresh one"));
     }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use raft::{Clock, Group, Status};
 use shard::{Replica, ServingState};
-use topology::{NodeId, Shard, ShardId};
+use topology::{NodeId, Overlay, Shard, ShardId};
 
-use super::Reconciler;
 use super::leadership::{Announce, HiddenLeaderState, ShardView, decide, leader};
+use super::{POLL_EVERY, Reconciler};
 use crate::control_plane::ControlPlane;
 use crate::failover::promotion;
 use crate::failover::promotion::is_promotable;
@@ -94,11 +94,20 @@ pub(super) async fn watch(reconciler: Reconciler, shard: ShardId, replica: Arc<R
     }
 }
 
+/// Drops the announcements of leaders that belong to another history of the cluster, for as long as the node runs.
+pub(super) async fn drop_unconfirmed_leaders(reconciler: Reconciler) {
+    let mut unconfirmed = Overlay::default();
+    loop {
+        unconfirmed = reconciler.cluster().drop_unconfirmed_leaders(&unconfirmed);
+        tokio::time::sleep(reconciler.node.until_next(POLL_EVERY)).await;
+    }
+}
+
 /// Whether [`watch`] must also wake when only the routes change. That happens when a hidden leader announces itself.
 /// It also happens when a recovered cluster drops an announcement: the real leader must then be announced again.
 fn watches_routes(reconciler: &Reconciler, replica: &Replica) -> bool {
     replica.shard.role.serving_state() == ServingState::Awaiting
-        || reconciler.cluster().topology().is_some_and(|topology| topology.generation(topology::Group::Meta) > 0)
+        || reconciler.cluster().topology().is_some_and(|topology| topology.is_recovered())
 }
 
 /// Whether a node's replica of a shard is hidden from clients, because the node's home is another shard or the node

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use platform::{DynLogStore, tasks};
 
 use super::placement::reconcile_node;
-use super::{Reconciler, bootstrap, held, links, meet, recover_meta, reset, superseded};
+use super::{Reconciler, bootstrap, held, links, meet, recover_meta, reset, shard_status, superseded};
 use crate::cluster::stored_topology;
 use crate::control_plane::ControlPlane;
 use crate::identity::single_process;
@@ -46,6 +46,7 @@ pub(crate) async fn run(node: Arc<ControlPlane>, log_store: DynLogStore, transpo
     tasks::spawn(reset::notice_forgotten(reconciler.clone()));
     tasks::spawn(links::watch(reconciler.clone()));
     tasks::spawn(superseded::watch(reconciler.clone()));
+    tasks::spawn(shard_status::drop_unconfirmed_leaders(reconciler.clone()));
     recover_meta::start(&reconciler);
     if node.process.member_index.is_some() {
         tasks::spawn(bootstrap::run(reconciler.clone()));

@@ -7,19 +7,18 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::{Group, GroupId, LogChange, LogStore, PeerAddress, ReplicaId};
-use topology::{Overlay, ShardId, Topology, generation_of};
+use raft::{Group, GroupId, PeerAddress};
+use topology::{ShardId, Topology};
 
 use super::Reconciler;
 use super::bootstrap::peer_address;
-use super::groups::start_meta;
-use crate::cluster::Meta;
+use super::superseded_meta::maybe_replace_meta;
 use crate::identity::manifest::ManifestEntry;
 use crate::peer::addresses::any_node_at;
 use crate::peer::messages::{Answer, Identity, Request};
-use crate::peer::request::ask_each;
+use crate::peer::request::{ask_all, ask_each};
 use crate::propagation::read_barrier::topology_read_barrier;
-use crate::recovery::forks::History;
+use crate::recovery::forks::{History, Reports};
 use crate::recovery::state::Recoveries;
 
 /// How long the other nodes may take to answer. A node that does not answer delays a start by this time.
@@ -29,18 +28,10 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A timer that is this late shows that the process was paused.
 const PAUSED_AFTER: Duration = Duration::from_secs(2);
 
-const FORGOTTEN: &str = "the cluster was recovered without this node, and has removed it since. If it may have writes \
-                         that the recovery has lost, save them with `cairn-admin recover --config FILE --output DIR`. \
-                         Then start it with an empty dir";
-const CLOSED_IN_VAIN: &str = "the cluster was recovered twice, and this node has closed a replica for the recovery that \
-                              has ended: start the node again, with the same dir";
-
 /// Asks the other nodes for recoveries, for as long as the node runs.
 pub(super) async fn watch(reconciler: Reconciler) {
     let (node, cluster) = (&reconciler.node, reconciler.cluster());
-    let mut unconfirmed = Overlay::default();
     loop {
-        unconfirmed = cluster.drop_unconfirmed_leaders(&unconfirmed);
         let began = tokio::time::Instant::now();
         let notified = tokio::time::timeout(node.until_next(CHECK_EVERY), cluster.recovery.check_now.notified()).await;
         let may_have_missed = notified.is_ok() || began.elapsed() >= PAUSED_AFTER;
@@ -68,7 +59,7 @@ fn has_silent_member(group: &Group) -> bool {
 /// Whether this node still holds a replica that it has taken out of service.
 fn holds_superseded(reconciler: &Reconciler) -> bool {
     let held = reconciler.node.local.manifest().shards;
-    held.iter().any(|held| reconciler.cluster().recovery.is_superseded(held.identity.replica))
+    held.iter().any(|held| reconciler.cluster().recovery.marks.is_superseded(held.identity.replica))
 }
 
 /// Asks the other nodes once, and acts on their answers. Opens the metadata group if it gets a new replica.
@@ -81,10 +72,9 @@ pub(super) async fn check(reconciler: &Reconciler) -> io::Result<()> {
         history.check(node, &reconciler.transport, &reports).await?;
         reports.retain(|(_, report)| !history.is_rival(report));
     }
-    let reports: Vec<Recoveries> = reports.into_iter().map(|(_, report)| report).collect();
     let (superseded, others) = find_superseded(reconciler, meta.group, &reports);
     for Identity { group, replica, .. } in superseded {
-        if cluster.recovery.supersede(replica) {
+        if cluster.recovery.marks.supersede(replica) {
             tracing::warn!(%group, "the shard was recovered: this replica is superseded, and is not used as it is");
         }
         // The node may have got a new replica while it closed another one.
@@ -94,7 +84,7 @@ pub(super) async fn check(reconciler: &Reconciler) -> io::Result<()> {
     }
     for held in others.iter().filter(|_| history.is_some()) {
         if is_closed_in_vain(reconciler, held).await {
-            return Err(io::Error::other(CLOSED_IN_VAIN));
+            cluster.recovery.marks.reinstate(held.replica);
         }
     }
     maybe_replace_meta(reconciler, meta, &reports).await
@@ -104,15 +94,16 @@ pub(super) async fn check(reconciler: &Reconciler) -> io::Result<()> {
 ///
 /// Only the newest generation of the metadata group counts. The nodes of an earlier one may have been cut off rather
 /// than lost, and may have recovered shards that the newest generation still uses as they were.
-fn find_superseded(reconciler: &Reconciler, of: GroupId, reports: &[Recoveries]) -> (Vec<Identity>, Vec<Identity>) {
+fn find_superseded(reconciler: &Reconciler, of: GroupId, reports: &Reports) -> (Vec<Identity>, Vec<Identity>) {
     let cluster = reconciler.cluster();
     let report_of = |topology: Arc<Topology>| Recoveries::of(&topology, cluster.me());
     let own = cluster.last_topology(of).map(report_of).unwrap_or_default();
     let stored = cluster.recovery.last_topology.lock().clone().filter(|topology| topology.cluster().0 == of.0);
     let stored = stored.map(report_of);
-    let generation = reports.iter().map(|report| report.meta_generation).fold(own.meta_generation, u64::max);
+    let reports = || reports.iter().map(|(_, report)| report);
+    let generation = reports().map(|report| report.meta_generation).fold(own.meta_generation, u64::max);
     let is_superseded = |ManifestEntry { identity, since }: &ManifestEntry| {
-        let mut newest = reports.iter().chain(&stored).filter(|report| report.meta_generation == generation);
+        let mut newest = reports().chain(&stored).filter(|report| report.meta_generation == generation);
         newest.any(|report| {
             report.supersedes(identity.group, *since) || report.has_missed_recovery(&own, identity.group, *since)
         })
@@ -127,12 +118,17 @@ async fn ask_for_recoveries(reconciler: &Reconciler, group: GroupId) -> Vec<(Pee
     let mut others = cluster.addresses.all();
     others.retain(|other| other.node != node.id());
     if cluster.meta().is_some_and(|meta| meta.topology().is_none()) {
-        // A node that has joined just before a recovery has received no topology, and so knows no other node.
+        // A node that has joined just before a recovery, or that has restarted with an empty log, knows no other node.
         let listed: Vec<String> = node.config.current().initial_members.iter().map(peer_address).collect();
-        others.extend(listed.iter().chain(&*cluster.recovery.admitted_by.lock()).map(|address| any_node_at(address)));
+        others.extend(listed.iter().chain(&cluster.recovery.contacts()).map(|address| any_node_at(address)));
     }
     let request = Request::Recoveries(group, node.id());
     let answers = ask_each(&reconciler.transport, &others, &request, ANSWER_WITHIN).await;
+    // A node without a topology may know nobody whom it could ask.
+    let lost = others.iter().zip(&answers).filter(|(_, answer)| **answer == Some(Answer::NotNow));
+    let lost: Vec<PeerAddress> = lost.map(|(other, _)| other.clone()).collect();
+    let introduction = Request::NodeAddress(group, node.id(), node.local_address());
+    drop(ask_all(&reconciler.transport, &lost, &introduction, ANSWER_WITHIN));
     let report =
         |(other, answer)| if let Some(Answer::Recoveries(known)) = answer { Some((other, known)) } else { None };
     others.into_iter().zip(answers).filter_map(report).collect()
@@ -145,7 +141,7 @@ async fn is_closed_in_vain(reconciler: &Reconciler, held: &Identity) -> bool {
         let listed = |topology: Arc<Topology>| Some(topology.shard(ShardId(group.0))?.replica_on(cluster.me())?.id);
         cluster.topology().and_then(listed).is_some_and(|id| id.0 == replica.0)
     };
-    cluster.recovery.is_superseded(*replica)
+    cluster.recovery.marks.is_superseded(*replica)
         && is_listed()
         && topology_read_barrier(&reconciler.node, ANSWER_WITHIN).await
         && is_listed()
@@ -164,56 +160,4 @@ pub(super) async fn close_replica(reconciler: &Reconciler, shard: ShardId) -> bo
     replica.shard.close();
     replica.stop().await;
     true
-}
-
-/// Stops this node's replica of the metadata group, and keeps its log.
-pub(super) async fn close_meta(reconciler: &Reconciler) {
-    let cluster = reconciler.cluster();
-    let Some(meta) = cluster.meta.write().take() else { return };
-    cluster.recovery.supersede(meta.identity.replica);
-    if let Some(topology) = meta.topology() {
-        *cluster.recovery.last_topology.lock() = Some(topology);
-    }
-    meta.stop().await;
-}
-
-/// Replaces this node's replica of the metadata group by an empty one, if it belongs to an earlier generation. Its log
-/// may have changes that the recovery has lost. Does the same if the node has begun to follow another recovery than the
-/// one that `reports` show, and has not applied it yet.
-async fn maybe_replace_meta(reconciler: &Reconciler, former: Identity, reports: &[Recoveries]) -> io::Result<()> {
-    let (node, cluster, group) = (&reconciler.node, reconciler.cluster(), former.group);
-    let Some(newest) = reports.iter().map(|report| report.meta_generation).max().filter(|newest| *newest > 0) else {
-        return Ok(());
-    };
-    let _alone = cluster.moving.lock().await;
-    if node.local.manifest().meta.as_ref() != Some(&former) {
-        return Ok(());
-    }
-    let newest_reports = reports.iter().filter(|report| report.meta_generation == newest);
-    let listed: Vec<ReplicaId> = newest_reports.filter_map(|report| report.meta_replica).collect();
-    let is_listed = listed.contains(&former.replica);
-    let replica = if is_listed { Some(former.replica) } else { listed.first().copied() };
-    let generation = reconciler.log_store.load(group)?.term().map(generation_of);
-    let replica = match (generation, replica) {
-        (Some(own), None) if own < newest => return Err(io::Error::other(FORGOTTEN)),
-        (Some(own), Some(replica)) if own < newest => replica,
-        (Some(own), Some(replica)) if own == newest && !is_listed && History::of(node, cluster)?.is_none() => replica,
-        // An empty log has no generation: the node has just joined, or has just replaced its replica.
-        (None, Some(replica)) if !is_listed => replica,
-        _ => return Ok(()),
-    };
-    tracing::warn!("the metadata group was recovered: this node's replica restarts with an empty log");
-    // A running node continues to serve with its topology, until the new replica has a newer one.
-    let last = cluster.topology();
-    close_meta(reconciler).await;
-    if generation == Some(newest) {
-        // Drop this log BEFORE the new id is stored: after a crash, it would pass for the log of the new replica.
-        reconciler.log_store.submit_and_wait(group, LogChange::Forget).await?;
-    }
-    let identity = Identity { replica, initial_voters: Vec::new(), ..former };
-    // Store the new id BEFORE the log is dropped: after a crash, the old log still has the addresses of the other nodes.
-    node.local.change_manifest(|manifest| manifest.meta = Some(identity.clone()))?;
-    reconciler.log_store.submit_and_wait(group, LogChange::Forget).await?;
-    let meta = Meta::of_generation(identity, Arc::clone(&cluster.changed), newest, last);
-    start_meta(reconciler, meta, None, None).await.map(drop)
 }

@@ -25,7 +25,7 @@ use crate::peer::messages::{Answer, Request};
 use crate::peer::request::{ANSWER_WITHIN, ask_each};
 
 /// The recoveries that each of the other nodes has reported.
-type Reports = [(PeerAddress, Recoveries)];
+pub(crate) type Reports = [(PeerAddress, Recoveries)];
 
 /// The history of a recovered cluster that this node has taken part in.
 pub(crate) struct History {

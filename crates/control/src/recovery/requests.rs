@@ -31,7 +31,7 @@ pub struct LocalCopy {
 /// The logs of all replicas in this node's manifest.
 pub fn local_copies(node: &ControlPlane) -> Vec<LocalCopy> {
     let Some(manifest) = node.local.loaded_manifest() else { return Vec::new() };
-    let is_superseded = |replica| node.cluster().is_some_and(|cluster| cluster.recovery.is_superseded(replica));
+    let is_superseded = |replica| node.cluster().is_some_and(|cluster| cluster.recovery.marks.is_superseded(replica));
     let identities = manifest.shards.iter().map(|held| &held.identity).chain(&manifest.meta);
     identities
         .map(|identity| {

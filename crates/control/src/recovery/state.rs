@@ -1,6 +1,6 @@
 //! What a node knows about recoveries besides its topology.
 
-use std::collections::BTreeSet;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -9,19 +9,22 @@ use raft::{GroupId, ReplicaId};
 use tokio::sync::{Notify, mpsc, oneshot};
 use topology::{Group, LoggedSlots, NodeId, Topology};
 
+use super::marks::SupersededMarks;
 use crate::not_done::NotDone;
+
+/// How many contacts a node remembers.
+const CONTACTS_MAX: usize = 16;
 
 /// The slots of the surviving replicas, and the sender for the new generation of the metadata group.
 pub(crate) type MetaRequest = (Vec<LoggedSlots>, oneshot::Sender<Result<u64, NotDone>>);
 
 /// The recovery state of a node of a cluster.
 pub(crate) struct RecoveryState {
-    /// The replicas on this node that must not be opened again.
-    superseded: Mutex<BTreeSet<ReplicaId>>,
+    pub(crate) marks: SupersededMarks,
     /// The last topology that the node had, for the time in which its metadata group is not open.
     pub(crate) last_topology: Mutex<Option<Arc<Topology>>>,
-    /// The peer address of the node that has admitted this one to its cluster, since this node has started.
-    pub(crate) admitted_by: Mutex<Option<String>>,
+    /// The peer addresses that the node can ask while it has no topology, the newest last.
+    contacts: Mutex<VecDeque<String>>,
     /// Notified when another node may know of a recovery: it has started, or it leads a later generation.
     pub(crate) check_now: Notify,
     /// Set while this node asks whether it must exit for another history (see `forks.rs`), and once it must.
@@ -36,9 +39,9 @@ impl RecoveryState {
     pub(crate) fn new() -> Self {
         let (meta_requests, waiting) = mpsc::channel(1);
         Self {
-            superseded: Mutex::default(),
+            marks: SupersededMarks::default(),
             last_topology: Mutex::default(),
-            admitted_by: Mutex::default(),
+            contacts: Mutex::default(),
             check_now: Notify::new(),
             is_giving_way: AtomicBool::new(false),
             failed_save: Mutex::default(),
@@ -47,18 +50,18 @@ impl RecoveryState {
         }
     }
 
-    /// Marks a replica as superseded. Returns whether that is new.
-    pub(crate) fn supersede(&self, replica: ReplicaId) -> bool {
-        self.superseded.lock().insert(replica)
+    /// Remembers the address of a node that has admitted this one to its cluster, or that has introduced itself.
+    pub(crate) fn add_contact(&self, address: &str) {
+        let mut contacts = self.contacts.lock();
+        contacts.retain(|known| known != address);
+        if contacts.len() == CONTACTS_MAX {
+            contacts.pop_front();
+        }
+        contacts.push_back(address.to_owned());
     }
 
-    /// Clears the superseded mark of a replica id, so that a fresh replica can be opened with that id.
-    pub(crate) fn reuse(&self, replica: ReplicaId) {
-        self.superseded.lock().remove(&replica);
-    }
-
-    pub(crate) fn is_superseded(&self, replica: ReplicaId) -> bool {
-        self.superseded.lock().contains(&replica)
+    pub(crate) fn contacts(&self) -> VecDeque<String> {
+        self.contacts.lock().clone()
     }
 }
 

@@ -28,8 +28,6 @@ const LATE_BY_MS: u64 = 5000;
 const SETTLED_WITHIN: Duration = Duration::from_secs(30);
 /// What the error of a node says if the other history continues.
 const GIVES_WAY: &str = "the cluster would have two masters";
-/// What the error of a node says if a restart is all that it needs.
-const NEEDS_RESTART: &str = "start the node again";
 
 /// The faults of a run with two recoveries.
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +48,8 @@ pub(crate) struct Fork {
 enum Visit {
     /// Until it has heard the leader of the metadata group.
     Brief,
+    /// As `Brief`. Then it restarts without `initial-members`, and has too little of the log to know any other node.
+    Interrupted,
     /// Until it is a member like any other.
     Long,
 }
@@ -70,6 +70,7 @@ impl Fork {
             visit: match seed.of("visit", 0) % 3 {
                 _ if sizes[0] + sizes[1] == hosts => None,
                 0 => None,
+                1 if seed.of("interrupted", 0).is_multiple_of(2) => Some(Visit::Interrupted),
                 1 => Some(Visit::Brief),
                 _ => Some(Visit::Long),
             },
@@ -100,16 +101,18 @@ impl Supervisor {
     }
 
     fn check(&mut self, run: &Run, number: usize) -> Result<(), String> {
-        if run.probe(number).is_some() {
+        if let Some(probe) = run.probe(number) {
+            if probe.has_reinstated && self.recovered.contains(&number) {
+                return Err(format!("host {number} has closed a replica for a recovery of the other side"));
+            }
             self.given_way.remove(&number);
         }
         let host = &mut run.harness.hosts.borrow_mut().all[number];
         if let Some(why) = host.failure() {
-            if why.contains(GIVES_WAY) {
-                self.given_way.insert(number);
-            } else if !why.contains(NEEDS_RESTART) || self.recovered.contains(&number) {
+            if !why.contains(GIVES_WAY) {
                 return Err(format!("host {number} failed: {why}"));
             }
+            self.given_way.insert(number);
             if self.recovered.is_subset(&self.given_way) {
                 return Err("both sides have given way".to_owned());
             }
@@ -143,7 +146,7 @@ impl Run {
             self.announce_leaders(&sides[1]).await?;
         }
         if let Some(visit) = fork.visit {
-            self.visit(bystanders[0], &sides[1], visit).await;
+            self.visit(bystanders[0], &sides[1], visit).await?;
         }
         let mut supervisor = Supervisor { recovered: &sides[0] | &sides[1], ..Supervisor::default() };
         if fork.loses_second {
@@ -184,7 +187,7 @@ impl Run {
         Ok(())
     }
 
-    async fn visit(&self, bystander: usize, side: &BTreeSet<usize>, visit: Visit) {
+    async fn visit(&self, bystander: usize, side: &BTreeSet<usize>, visit: Visit) -> Result<(), String> {
         let net = self.harness.hosts.borrow().net.clone();
         for host in side {
             net.repair(bystander, *host);
@@ -192,10 +195,15 @@ impl Run {
         }
         let has_heard = || self.probe(bystander).is_some_and(|probe| probe.meta.term >= RECOVERED_TERM);
         let end = Instant::now() + Duration::from_secs(10);
-        while Instant::now() < end && !(matches!(visit, Visit::Brief) && has_heard()) {
+        while Instant::now() < end && (matches!(visit, Visit::Long) || !has_heard()) {
             time::sleep(Duration::from_millis(1)).await;
         }
         self.separate(&[bystander].into());
+        if matches!(visit, Visit::Interrupted) {
+            self.harness.hosts.borrow_mut().all[bystander].drop_initial_members();
+            self.restart(bystander)?;
+        }
+        Ok(())
     }
 
     /// Repairs the links one by one, and waits until the histories have settled. While a link is late, the sides

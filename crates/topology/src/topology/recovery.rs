@@ -50,6 +50,11 @@ impl Topology {
         self.recoveries.get(&group).map_or(0, |recovery| recovery.generation)
     }
 
+    /// Whether the metadata group was ever recovered. Only then can the cluster have two histories.
+    pub fn is_recovered(&self) -> bool {
+        self.generation(Group::Meta) > 0
+    }
+
     /// The only voter of a recovered group, until the group confirms its first membership. The node of this voter
     /// continues from the copy that it has.
     pub fn recovering_voter(&self, group: Group) -> Option<&Replica> {
