@@ -5,7 +5,7 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::stage::{Error, Outcome, expect_success, output_of, with_lowest_priority};
@@ -39,10 +39,17 @@ pub(crate) fn build(tree: &Tree) -> Outcome {
     let mut build = tree.cargo(["build", "--locked", "--bin", "cairn-server", "--manifest-path"]);
     let target = home.join("target");
     build.arg(source.join("Cargo.toml")).env("CARGO_INCREMENTAL", "0").env("CARGO_TARGET_DIR", &target);
+    build.envs(built_jemalloc(tree).map(|library| ("JEMALLOC_OVERRIDE", library)));
     expect_success(&mut with_lowest_priority(&build))?;
     fs::copy(target.join("debug/cairn-server"), &server).map_err(failed)?;
     fs::remove_dir_all(&target).map_err(failed)?;
     fs::write(&stamp, COMMIT).map_err(failed)
+}
+
+/// The jemalloc of the tests, which has the same version and features. It would take a fifth of the build.
+fn built_jemalloc(tree: &Tree) -> Option<PathBuf> {
+    let builds = fs::read_dir(tree.target().join("debug/build/tikv-jemalloc-sys")).ok()?;
+    builds.flatten().map(|build| build.path().join("out/lib/libjemalloc_pic.a")).find(|library| library.exists())
 }
 
 fn git(tree: &Tree) -> Command {
