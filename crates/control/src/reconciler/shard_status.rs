@@ -33,11 +33,10 @@ pub(super) async fn watch(reconciler: Reconciler, shard: ShardId, replica: Arc<R
             return;
         }
         let led = replica.leads();
-        // Put the new leader into the routes BEFORE connections see that this replica no longer leads. Skip a hidden
-        // leader: it announces itself if it has to serve clients.
-        let is_shown = |other: &NodeId| *other != cluster.me() && !is_hidden(&reconciler, shard, *other);
-        if let Some(other) = leader(&now).filter(is_shown) {
-            cluster.announced(shard, now.term, other);
+        // Put the new leader into the routes BEFORE connections see that this replica leads, or no longer does. Skip a
+        // hidden leader: it announces itself if it has to serve clients.
+        if let Some(shown) = leader(&now).filter(|leader| !is_hidden(&reconciler, shard, *leader)) {
+            cluster.announced(shard, now.term, shown);
         }
         observe_status(
             node,
