@@ -357,6 +357,24 @@ fn two_survivors_that_were_both_recovered_report_each_other() {
 }
 
 #[test]
+fn a_recovered_server_finds_a_master_that_has_joined_after_it_was_replaced() {
+    let (mut trio, _) = trio();
+    trio.level();
+    let leader = trio.leader();
+    let (lost, admin) = (trio.others(leader)[0], Admin::of([&trio.nodes[leader]]));
+    trio.nodes[lost].kill();
+    Admin::offline().does(&format!("recover --dir {} --force", trio.nodes[lost].directory().join("data").display()));
+    let successor = Server::start(&[]);
+    admin.does(&format!("replace {} {}", address(trio.nodes[lost].port), address(successor.port)));
+    admin.await_well();
+    admin.does(&format!("failover --to {}", address(successor.port)));
+    admin.await_well();
+    trio.nodes[lost].restart();
+    admin.await_status(5, "are both masters");
+    Admin::of([&trio.nodes[lost]]).await_status(5, &format!("and {} are both masters", address(successor.port)));
+}
+
+#[test]
 fn a_server_is_resynced_after_all_other_initial_members_were_replaced() {
     let mut trio = Trio::start(&["--admin-port", FREE_PORT, "--enable-debug-command", "yes"]);
     let first = trio.leader();

@@ -101,7 +101,12 @@ pub async fn notify_second_master(node: &ControlPlane, server: &SoughtServer) ->
         Some(master) => Request::SecondMaster { group, sender: node.client_address(&master), leads: true },
         None => Request::SecondMaster { group, sender: own_address(node, me), leads: home.leads() },
     };
-    let answer = ask(transport, peer, &request).await;
+    let answer = match ask(transport, peer, &request).await {
+        Some(Answer::AskAt(master)) if server.member.is_none() => {
+            ask(transport, &any_node_at(&master), &request).await.or(Some(Answer::NotNow))
+        }
+        answer => answer,
+    };
     let (has_answered, status) = (answer.is_some(), home.status());
     if has_answered && status.is_membership_committed {
         // The server may be in this very group, but on an outdated directory. It then stops.
@@ -181,8 +186,13 @@ pub(crate) fn answer(node: &ControlPlane, group: GroupId, sender: String, leads:
     let conflicts = &shard.conflicts;
     let now_ns = node.clock.monotonic_ns();
     if !home.leads() {
-        if !leads || own.id().shares_origin(group) || node.other_nodes().is_empty() {
+        if !leads || node.other_nodes().is_empty() {
             return Answer::NotNow;
+        }
+        if own.id().shares_origin(group) {
+            // The sender does not know a master that has joined since their groups have parted.
+            let master = home.status().leader.filter(|leader| leader.node != node.id());
+            return master.map_or(Answer::NotNow, |master| Answer::AskAt(master.peer_address));
         }
         conflicts.record(Rival { address: sender, member: None, role: RivalRole::ForeignMaster }, now_ns);
         return Answer::Node { node: node.id(), group: Some(own.id()) };
