@@ -8,7 +8,8 @@
 //!   nodes, and closes it (`reconciler/superseded.rs`).
 //!
 //! Lost nodes that return together, and reach no other node, cannot learn of the recovery. If they continue on their own,
-//! the cluster may have two histories ([`forks`]). A replica that was closed for the one that ends is *reinstated*.
+//! the cluster may have two histories ([`forks`]). If one history gives way, the replicas that it had superseded are
+//! *reinstated* ([`marks`]).
 
 pub(crate) mod forks;
 pub(crate) mod marks;

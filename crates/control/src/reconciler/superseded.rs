@@ -124,7 +124,7 @@ async fn ask_for_recoveries(reconciler: &Reconciler, group: GroupId) -> Vec<(Pee
     }
     let request = Request::Recoveries(group, node.id());
     let answers = ask_each(&reconciler.transport, &others, &request, ANSWER_WITHIN).await;
-    // A node without a topology may know nobody whom it could ask.
+    // A node without a topology may know no address, so tell it this node's.
     let lost = others.iter().zip(&answers).filter(|(_, answer)| **answer == Some(Answer::NotNow));
     let lost: Vec<PeerAddress> = lost.map(|(other, _)| other.clone()).collect();
     let introduction = Request::NodeAddress(group, node.id(), node.local_address());

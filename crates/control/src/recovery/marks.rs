@@ -60,8 +60,8 @@ impl SupersededMarks {
         self.0.lock().values().any(|mark| mark.was_reinstated)
     }
 
-    /// Returns a test of whether the replica is superseded, or has been at any time since this call. A task that opens
-    /// the replica must end then, because whoever clears the mark starts another one.
+    /// Returns a closure that tells whether the replica has been superseded at any time since this call. The task that
+    /// opens the replica must then end, because the task that clears the mark opens the replica itself.
     pub(crate) fn watch(&self, replica: ReplicaId) -> impl Fn() -> bool {
         let reuse_count = self.get(replica).reuse_count;
         move || self.is_superseded(replica) || self.get(replica).reuse_count != reuse_count

@@ -190,7 +190,7 @@ pub(crate) fn answer(node: &ControlPlane, group: GroupId, sender: String, leads:
             return Answer::NotNow;
         }
         if own.id().shares_origin(group) {
-            // The sender does not know a master that has joined since their groups have parted.
+            // Name the master: the sender does not know it if it has joined after the recovery.
             let master = home.status().leader.filter(|leader| leader.node != node.id());
             return master.map_or(Answer::NotNow, |master| Answer::AskAt(master.peer_address));
         }
