@@ -69,7 +69,7 @@ pub(super) async fn check(reconciler: &Reconciler) -> io::Result<()> {
     let mut reports = ask_for_recoveries(reconciler, meta.group).await;
     let history = History::of(node, cluster)?;
     if let Some(history) = &history {
-        history.check(node, &reconciler.transport, &reports).await?;
+        history.check(node, cluster, &reconciler.transport, &reports).await?;
         reports.retain(|(_, report)| !history.is_rival(report));
     }
     let (superseded, others) = find_superseded(reconciler, meta.group, &reports);
@@ -114,6 +114,16 @@ fn find_superseded(reconciler: &Reconciler, of: GroupId, reports: &Reports) -> (
 }
 
 async fn ask_for_recoveries(reconciler: &Reconciler, group: GroupId) -> Vec<(PeerAddress, Recoveries)> {
+    let others = nodes_to_ask(reconciler);
+    let request = Request::Recoveries(group, reconciler.node.id());
+    let answers = ask_each(&reconciler.transport, &others, &request, ANSWER_WITHIN).await;
+    introduce(reconciler, group, &others, &answers);
+    let report =
+        |(other, answer)| if let Some(Answer::Recoveries(known)) = answer { Some((other, known)) } else { None };
+    others.into_iter().zip(answers).filter_map(report).collect()
+}
+
+fn nodes_to_ask(reconciler: &Reconciler) -> Vec<PeerAddress> {
     let (node, cluster) = (&reconciler.node, reconciler.cluster());
     let mut others = cluster.addresses.all();
     others.retain(|other| other.node != node.id());
@@ -122,16 +132,16 @@ async fn ask_for_recoveries(reconciler: &Reconciler, group: GroupId) -> Vec<(Pee
         let listed: Vec<String> = node.config.current().initial_members.iter().map(peer_address).collect();
         others.extend(listed.iter().chain(&cluster.recovery.contacts()).map(|address| any_node_at(address)));
     }
-    let request = Request::Recoveries(group, node.id());
-    let answers = ask_each(&reconciler.transport, &others, &request, ANSWER_WITHIN).await;
-    // A node without a topology may know no address, so tell it this node's.
-    let lost = others.iter().zip(&answers).filter(|(_, answer)| **answer == Some(Answer::NotNow));
+    others
+}
+
+/// Tells this node's address to the nodes whose answers show that they may not know it.
+fn introduce(reconciler: &Reconciler, group: GroupId, asked: &[PeerAddress], answers: &[Option<Answer>]) {
+    let node = &reconciler.node;
+    let lost = asked.iter().zip(answers).filter(|(_, answer)| **answer == Some(Answer::NotNow));
     let lost: Vec<PeerAddress> = lost.map(|(other, _)| other.clone()).collect();
     let introduction = Request::NodeAddress(group, node.id(), node.local_address());
     drop(ask_all(&reconciler.transport, &lost, &introduction, ANSWER_WITHIN));
-    let report =
-        |(other, answer)| if let Some(Answer::Recoveries(known)) = answer { Some((other, known)) } else { None };
-    others.into_iter().zip(answers).filter_map(report).collect()
 }
 
 /// Whether this replica was closed for the recovery of another history, while this node's history still counts on it.

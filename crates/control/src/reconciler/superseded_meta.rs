@@ -10,8 +10,8 @@ use super::Reconciler;
 use super::groups::start_meta;
 use crate::cluster::Meta;
 use crate::peer::messages::{Answer, Identity, Request};
-use crate::peer::request::{ANSWER_WITHIN, ask, ask_each};
-use crate::recovery::forks::{History, Reports};
+use crate::peer::request::ask;
+use crate::recovery::forks::{History, Reports, find_leader};
 
 const FORGOTTEN: &str = "the cluster was recovered without this node, and has removed it since. If it may have writes \
                          that the recovery has lost, save them with `cairn-admin recover --config FILE --output DIR`. \
@@ -38,13 +38,14 @@ enum Action {
     Switch(ReplicaId),
 }
 
-/// Decides what becomes of the local replica. The nodes of the generation `newest` list it under the ids `listed`.
+/// Decides what becomes of the local replica. The nodes of the recovered generation `newest` list it under the ids
+/// `listed`.
 fn decide(local: LocalMeta, newest: u64, listed: &[ReplicaId]) -> Action {
     let replica = if listed.contains(&local.replica) { Some(local.replica) } else { listed.first().copied() };
     if local.generation.is_some_and(|own| own < newest) {
         return replica.map_or(Action::Exit, Action::Replace);
     }
-    let may_switch = newest > 0 && !local.has_history && local.generation.is_none_or(|own| own == newest);
+    let may_switch = !local.has_history && local.generation.is_none_or(|own| own == newest);
     replica.filter(|replica| may_switch && *replica != local.replica).map_or(Action::Keep, Action::Switch)
 }
 
@@ -71,23 +72,30 @@ pub(super) async fn maybe_replace_meta(reconciler: &Reconciler, former: Identity
         Action::Switch(replica) => {
             let members = newest_reports().filter(|(_, report)| report.meta_replica == Some(replica));
             let members: Vec<PeerAddress> = members.map(|(member, _)| member.clone()).collect();
-            let identity = identity(replica);
-            // The replica runs while the leader is asked, and may apply its own recovery meanwhile.
-            if announce_empty_log(reconciler, &identity, &members).await && History::of(node, cluster)?.is_none() {
-                replace(reconciler, identity, newest).await?;
-            }
-            Ok(())
+            switch(reconciler, identity(replica), newest, &members).await
         }
     }
 }
 
-/// Tells the leader among `members` to forget what this replica has acknowledged. Returns false if none of them leads.
-async fn announce_empty_log(reconciler: &Reconciler, identity: &Identity, members: &[PeerAddress]) -> bool {
-    let (transport, Identity { group, replica, .. }) = (&reconciler.transport, identity);
-    let accepted = Some(Answer::Accepted(None));
-    let answers = ask_each(transport, members, &Request::Knows(*group, reconciler.node.id()), ANSWER_WITHIN).await;
-    let Some(leader) = answers.iter().position(|answer| *answer == accepted) else { return false };
-    ask(transport, &members[leader], &Request::Truncated { group: *group, replica: *replica }).await == accepted
+/// Replaces the local replica by one of the recovery that `members` belong to, if one of them leads. That leader must
+/// first forget what a replica with this id has acknowledged.
+async fn switch(
+    reconciler: &Reconciler,
+    identity: Identity,
+    generation: u64,
+    members: &[PeerAddress],
+) -> io::Result<()> {
+    let Reconciler { node, transport, .. } = reconciler;
+    let Identity { group, replica, .. } = identity;
+    let Some(leader) = find_leader(node, transport, group, members, Answer::Accepted(None)).await else {
+        return Ok(());
+    };
+    let answer = ask(transport, &leader, &Request::Truncated { group, replica }).await;
+    // The replica runs while the leader is asked, and may have applied its own recovery meanwhile.
+    if answer == Some(Answer::Accepted(None)) && History::of(node, reconciler.cluster())?.is_none() {
+        replace(reconciler, identity, generation).await?;
+    }
+    Ok(())
 }
 
 /// Drops the local replica, and opens an empty one of this generation.
@@ -158,6 +166,5 @@ mod tests {
     #[test]
     fn reports_of_an_earlier_generation_change_nothing() {
         assert_eq!(decide(local(Some(2), false), 1, &[OTHER]), Action::Keep);
-        assert_eq!(decide(local(None, false), 0, &[OTHER]), Action::Keep);
     }
 }

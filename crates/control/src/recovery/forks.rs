@@ -68,16 +68,17 @@ impl History {
     pub(crate) async fn check(
         &self,
         node: &ControlPlane,
+        cluster: &Cluster,
         transport: &PeerTransport,
         reports: &Reports,
     ) -> io::Result<()> {
-        let Some(cluster) = node.cluster() else { return Ok(()) };
         // A later generation supersedes this node as usual.
         if reports.iter().any(|(_, report)| report.meta_generation > self.generation) {
             return Ok(());
         }
+        let group = GroupId(self.topology.cluster().0);
         let strangers = self.without_this_node(node, cluster, reports);
-        if let Some(leader) = self.find_leader(node, transport, &strangers, Answer::Removed).await {
+        if let Some(leader) = find_leader(node, transport, group, &strangers, Answer::Removed).await {
             return Err(forked(&leader, "has continued without that recovery, and has removed this node"));
         }
         let rivals = select(reports, |report| self.is_rival(report));
@@ -87,7 +88,7 @@ impl History {
         // Both histories may find that they are the weaker one, because they count at different moments. So a leader
         // that is about to exit stops answering `Knows`, and the other history stays.
         cluster.recovery.is_giving_way.store(true, Ordering::Relaxed);
-        if let Some(leader) = self.find_leader(node, transport, &rivals, Answer::Accepted(None)).await {
+        if let Some(leader) = find_leader(node, transport, group, &rivals, Answer::Accepted(None)).await {
             return Err(forked(&leader, "belongs to another recovery of the cluster"));
         }
         cluster.recovery.is_giving_way.store(false, Ordering::Relaxed);
@@ -112,20 +113,19 @@ impl History {
         own.extend(cluster.meta().map(|_| node.id()));
         has_majority && weight(own.into_iter()) > weight(rivals.iter().map(|rival| rival.node))
     }
+}
 
-    /// The leader among `others`, if it gives this answer to the question whether it knows this node.
-    async fn find_leader(
-        &self,
-        node: &ControlPlane,
-        transport: &PeerTransport,
-        others: &[PeerAddress],
-        expected: Answer,
-    ) -> Option<PeerAddress> {
-        let request = Request::Knows(GroupId(self.topology.cluster().0), node.id());
-        let answers = ask_each(transport, others, &request, ANSWER_WITHIN).await;
-        let place = answers.iter().position(|answer| answer.as_ref() == Some(&expected))?;
-        Some(others[place].clone())
-    }
+/// The leader among `others`, if it gives this answer to the question whether it knows this node.
+pub(crate) async fn find_leader(
+    node: &ControlPlane,
+    transport: &PeerTransport,
+    group: GroupId,
+    others: &[PeerAddress],
+    expected: Answer,
+) -> Option<PeerAddress> {
+    let answers = ask_each(transport, others, &Request::Knows(group, node.id()), ANSWER_WITHIN).await;
+    let place = answers.iter().position(|answer| answer.as_ref() == Some(&expected))?;
+    Some(others[place].clone())
 }
 
 fn select(reports: &Reports, matches: impl Fn(&Recoveries) -> bool) -> Vec<PeerAddress> {
