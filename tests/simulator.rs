@@ -149,7 +149,7 @@ fn transactions_across_shards_hold() {
 #[test]
 #[ignore = "slow"]
 fn a_cluster_is_recovered() {
-    for seed in [0, 1, 2, 3, 5, 89] {
+    for seed in [0, 1, 2, 3, 5, 49, 89] {
         let report = sim::run(Mode::Recovery, seed, None);
         assert_eq!(report.failure, None, "seed {seed}\n{}", report.plan);
     }

@@ -101,19 +101,18 @@ pub async fn notify_second_master(node: &ControlPlane, server: &SoughtServer) ->
         Some(master) => Request::SecondMaster { group, sender: node.client_address(&master), leads: true },
         None => Request::SecondMaster { group, sender: own_address(node, me), leads: home.leads() },
     };
-    let answer = match ask(transport, peer, &request).await {
-        Some(Answer::AskAt(master)) if server.member.is_none() => {
-            ask(transport, &any_node_at(&master), &request).await.or(Some(Answer::NotNow))
-        }
-        answer => answer,
-    };
-    let (has_answered, status) = (answer.is_some(), home.status());
+    let mut answer = ask(transport, peer, &request).await;
+    let has_answered = answer.is_some();
+    let status = home.status();
     if has_answered && status.is_membership_committed {
         // The server may be in this very group, but on an outdated directory. It then stops.
         ask(transport, peer, &Request::Membership { group, index: status.membership_index }).await;
     }
     if answer == Some(Answer::NotNow) {
         notify_starting_server(node, transport, peer, group, me).await;
+    }
+    if let Some(Answer::AskAt(master)) = answer.as_ref().filter(|_| server.member.is_none()) {
+        answer = ask(transport, &any_node_at(master), &request).await;
     }
     let found = match answer {
         Some(Answer::SecondMaster { address, serves: true }) => Some((address, RivalRole::Master)),
