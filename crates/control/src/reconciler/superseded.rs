@@ -127,8 +127,10 @@ fn nodes_to_ask(reconciler: &Reconciler) -> Vec<PeerAddress> {
     let (node, cluster) = (&reconciler.node, reconciler.cluster());
     let mut others = cluster.addresses.all();
     others.retain(|other| other.node != node.id());
-    if cluster.meta().is_some_and(|meta| meta.topology().is_none()) {
-        // A node that has joined just before a recovery, or that has restarted with an empty log, knows no other node.
+    let lists_this_node = |topology: Arc<Topology>| topology.node(cluster.me()).is_some();
+    if cluster.meta().is_some_and(|meta| !meta.topology().is_some_and(lists_this_node)) {
+        // This node has joined just before a recovery, or has restarted with only a part of the log. The nodes that it
+        // knows from the log may all be lost.
         let listed: Vec<String> = node.config.current().initial_members.iter().map(peer_address).collect();
         others.extend(listed.iter().chain(&cluster.recovery.contacts()).map(|address| any_node_at(address)));
     }
@@ -138,7 +140,10 @@ fn nodes_to_ask(reconciler: &Reconciler) -> Vec<PeerAddress> {
 /// Tells this node's address to the nodes whose answers show that they may not know it.
 fn introduce(reconciler: &Reconciler, group: GroupId, asked: &[PeerAddress], answers: &[Option<Answer>]) {
     let node = &reconciler.node;
-    let lost = asked.iter().zip(answers).filter(|(_, answer)| **answer == Some(Answer::NotNow));
+    let is_stranger = |answer: &Option<Answer>| {
+        matches!(answer, Some(Answer::NotNow | Answer::Recoveries(Recoveries { meta_replica: None, .. })))
+    };
+    let lost = asked.iter().zip(answers).filter(|(_, answer)| is_stranger(answer));
     let lost: Vec<PeerAddress> = lost.map(|(other, _)| other.clone()).collect();
     let introduction = Request::NodeAddress(group, node.id(), node.local_address());
     drop(ask_all(&reconciler.transport, &lost, &introduction, ANSWER_WITHIN));

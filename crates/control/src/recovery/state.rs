@@ -23,7 +23,7 @@ pub(crate) struct RecoveryState {
     pub(crate) marks: SupersededMarks,
     /// The last topology that the node had, for the time in which its metadata group is not open.
     pub(crate) last_topology: Mutex<Option<Arc<Topology>>>,
-    /// The peer addresses that the node can ask while it has no topology, the newest last.
+    /// The peer addresses that the node can ask while no topology lists it, the newest last.
     contacts: Mutex<VecDeque<String>>,
     /// Notified when another node may know of a recovery: it has started, or it leads a later generation.
     pub(crate) check_now: Notify,
