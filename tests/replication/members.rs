@@ -375,6 +375,28 @@ fn a_recovered_server_finds_a_master_that_has_joined_after_it_was_replaced() {
 }
 
 #[test]
+fn a_recovered_server_warns_of_its_former_members_until_an_operator_confirms_their_loss() {
+    let (mut trio, _) = trio();
+    trio.level();
+    trio.nodes.iter_mut().for_each(Server::kill);
+    let [survivor, lost, _] = &mut trio.nodes[..] else { panic!("three servers") };
+    Admin::offline().does(&format!("recover --dir {} --force", survivor.directory().join("data").display()));
+    survivor.restart();
+    let admin = Admin::of([&*survivor]);
+    admin.await_status(5, "they may have a master of their own");
+    admin.says(&format!("remove {}", address(lost.port)), 1, "");
+    let follows = ["--replicaof", "127.0.0.1", &survivor.port.to_string()];
+    let _successors = [(); 2].map(|()| Server::start(&follows));
+    admin.await_status(0, "If they have kept running, there is a second master");
+
+    survivor.kill();
+    survivor.restart();
+    admin.await_status(0, &address(lost.port));
+    admin.does(&format!("remove {}", address(lost.port)));
+    admin.await_well();
+}
+
+#[test]
 fn a_server_is_resynced_after_all_other_initial_members_were_replaced() {
     let mut trio = Trio::start(&["--admin-port", FREE_PORT, "--enable-debug-command", "yes"]);
     let first = trio.leader();

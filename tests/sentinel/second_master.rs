@@ -378,7 +378,7 @@ fn a_recovered_server_looks_for_a_former_member_until_an_operator_removes_that()
     wait_for("the recovery", || (admin.run("recover --force").0 == 0).then_some(()));
     let new = [(); 2].map(|()| start(&lines(&survivor), &[]));
     await_reply(survivor.port, "INFO raft", "raft_voters:3");
-    admin.await_well();
+    admin.await_status(0, "If they have kept running, there is a second master");
     admin.does(&format!("failover --to 127.0.0.1:{}", new[0].port));
 
     first.relaunch();
@@ -388,6 +388,9 @@ fn a_recovered_server_looks_for_a_former_member_until_an_operator_removes_that()
     first.relaunch();
     assert_eq!(await_increment(first.port), 1);
     admin.says(&format!("remove 127.0.0.1:{}", first.port), 1, "");
+    admin.await_status(0, &format!("recovered without 127.0.0.1:{}.", third.port));
+    admin.does(&format!("remove 127.0.0.1:{}", third.port));
+    admin.await_well();
 }
 
 #[test]

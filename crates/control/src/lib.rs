@@ -136,7 +136,7 @@ pub use single_shard::join::{
 pub use single_shard::second_master::{
     ignore_other_master, may_have_lost_directory, notify_second_master, recent_rival, record_sought,
 };
-pub use single_shard::sought::{SoughtServer, forget_former_member, sought_servers};
+pub use single_shard::sought::{SoughtServer, forget_former_member, former_member_addresses, sought_servers};
 pub use single_shard::state::{OpenPort, PeerAccess};
 pub use single_shard::voter_set::{
     awaits_initial_members, chooses_voters, future_second_voter, lost_last_replica, remove_server, until_voters_are_odd,

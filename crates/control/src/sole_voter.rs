@@ -5,6 +5,7 @@
 //! The node's group is new, so no other node knows more about the group. Until other nodes have joined, the node skips
 //! the startup check for an older copy of its directory, because the nodes in `initial-members` may be gone for good.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use platform::DynLogStore;
@@ -67,7 +68,7 @@ impl StoredCluster {
 
 /// Whether an operator has made this node the only voter, and no other voter has joined since.
 pub(crate) fn is_alone(node: &ControlPlane) -> bool {
-    node.local.manifest().shards.iter().any(|held| held.since == ALONE)
+    marker(node) == Some(ALONE)
 }
 
 /// The members in the log of a replica that is the only voter; `None` for any other replica.
@@ -94,19 +95,27 @@ pub(crate) fn others(node: &ControlPlane, listed: Option<&InitialMembers>, is_so
     listed.map_or_else(Vec::new, InitialMembers::others)
 }
 
-/// The peer addresses of the members that a recovery on this node has removed, and that have not joined again.
-pub(crate) fn former_members(node: &ControlPlane) -> Vec<String> {
-    let manifest = node.local.manifest();
-    let was_recovered = manifest.shards.iter().any(|held| matches!(held.since, ALONE | REGROWN));
-    manifest.peering.filter(|_| was_recovered).map_or_else(Vec::new, |peering| peering.join_addresses)
+/// The peer addresses of the members that this node has continued without, and that have not joined again.
+pub(crate) fn former_members(node: &ControlPlane, status: &Status) -> BTreeSet<String> {
+    if marker(node).is_none() {
+        return BTreeSet::new();
+    }
+    let listed = InitialMembers::in_settings(&node.config.current(), node.process.member_index);
+    let listed = listed.into_iter().flat_map(|listed| listed.others()).map(|peer| peer.address);
+    listed.chain(stored_former_members(node)).filter(|address| !is_member(status, address)).collect()
 }
 
-/// Removes an address from the [`former_members`].
+/// Whether [`forget_former_member`] would remove this address. A sole voter still waits for its `initial-members`.
+pub(crate) fn can_forget(node: &ControlPlane, peer_address: &str) -> bool {
+    !is_alone(node) || stored_former_members(node).iter().any(|stored| stored == peer_address)
+}
+
+/// Removes an address from the [`former_members`]. The manifest does not list those in `initial-members`, so they are
+/// all removed at once.
 pub(crate) fn forget_former_member(node: &ControlPlane, peer_address: &str) -> io::Result<()> {
     node.local.change_manifest(|manifest| {
-        let Some(peering) = &mut manifest.peering else { return };
-        peering.join_addresses.retain(|former| former != peer_address);
-        if peering.join_addresses.is_empty() {
+        manifest.peering.iter_mut().for_each(|peering| peering.join_addresses.retain(|former| former != peer_address));
+        if manifest.peering.as_ref().is_none_or(|peering| peering.join_addresses.is_empty()) {
             manifest.shards.iter_mut().filter(|held| held.since == REGROWN).for_each(|held| held.since = 0);
         }
     })
@@ -114,15 +123,29 @@ pub(crate) fn forget_former_member(node: &ControlPlane, peer_address: &str) -> i
 
 /// Records who has joined. Once the group has other voters, those can detect an older copy of the directory.
 pub(crate) fn follow(node: &ControlPlane, status: &Status) -> io::Result<()> {
-    let is_member = |at: &str| status.voters.values().chain(status.learners.values()).any(|one| one.peer_address == at);
-    for returned in former_members(node).iter().filter(|at| is_member(at)) {
+    let Some(marker) = marker(node) else { return Ok(()) };
+    for returned in stored_former_members(node).iter().filter(|address| is_member(status, address)) {
         forget_former_member(node, returned)?;
     }
-    if status.voters.len() < 2 || !is_alone(node) {
+    let since = if former_members(node, status).is_empty() { 0 } else { REGROWN };
+    if since == marker || marker == ALONE && status.voters.len() < 2 {
         return Ok(());
     }
-    let since = if former_members(node).is_empty() { 0 } else { REGROWN };
     node.local.change_manifest(|manifest| manifest.shards.iter_mut().for_each(|held| held.since = since))
+}
+
+/// [`ALONE`], [`REGROWN`], or `None` on any other node.
+fn marker(node: &ControlPlane) -> Option<u64> {
+    node.local.manifest().shards.iter().map(|held| held.since).find(|since| matches!(*since, ALONE | REGROWN))
+}
+
+/// With a [`marker`], the manifest has the former members in place of the addresses to join.
+fn stored_former_members(node: &ControlPlane) -> Vec<String> {
+    node.local.manifest().peering.map_or_else(Vec::new, |peering| peering.join_addresses)
+}
+
+fn is_member(status: &Status, peer_address: &str) -> bool {
+    status.voters.values().chain(status.learners.values()).any(|member| member.peer_address == peer_address)
 }
 
 #[cfg(test)]

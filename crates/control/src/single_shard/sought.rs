@@ -6,7 +6,6 @@ use std::io;
 use raft::{Member, NodeId};
 
 use crate::control_plane::ControlPlane;
-use crate::single_shard::initial_members::InitialMembers;
 use crate::sole_voter;
 
 /// After this time without a message, a server looks at a member's address. Heartbeats come at least every 200 ms.
@@ -66,37 +65,38 @@ fn silent_members(node: &ControlPlane) -> Vec<Member> {
     status.voters.values().chain(status.learners.values()).filter(is_silent).cloned().collect()
 }
 
+/// The client addresses of the former members that [`forget_former_member`] accepts. They may have kept running, and
+/// may have handed their shard to servers that this one does not know.
+pub fn former_member_addresses(node: &ControlPlane) -> Vec<String> {
+    forgettable_members(node).map(|former| former.client_address).collect()
+}
+
 /// Stops looking for the former member with this client address. Returns false if there is none.
 ///
 /// # Errors
 /// If the data directory cannot be written.
 pub fn forget_former_member(node: &ControlPlane, client_address: &str, dry_run: bool) -> io::Result<bool> {
-    let stored = sole_voter::former_members(node);
-    let is_meant =
-        |former: &SoughtServer| former.client_address == client_address && stored.contains(&former.peer_address);
-    match former_members(node).into_iter().find(is_meant) {
+    match forgettable_members(node).find(|former| former.client_address == client_address) {
         Some(former) if !dry_run => sole_voter::forget_former_member(node, &former.peer_address).map(|()| true),
         found => Ok(found.is_some()),
     }
 }
 
+fn forgettable_members(node: &ControlPlane) -> impl Iterator<Item = SoughtServer> {
+    former_members(node).into_iter().filter(|former| sole_voter::can_forget(node, &former.peer_address))
+}
+
 /// On a recovered server: the servers that it has removed, and that have not joined again. One may have been recovered
-/// too, or may start empty. With `initial-members`, an empty server finds the group by itself.
+/// too, may have continued without this server, or may start empty.
 fn former_members(node: &ControlPlane) -> Vec<SoughtServer> {
     let home = node.home();
     if node.single_shard().is_none() || !home.leads() && !home.is_in_touch() {
         return Vec::new();
     }
-    let listed = InitialMembers::in_settings(&node.config.current(), node.process.member_index);
-    let listed = listed.filter(|_| sole_voter::is_alone(node)).into_iter().flat_map(|listed| listed.others());
-    let mut addresses: BTreeSet<String> =
-        listed.map(|peer| peer.address).chain(sole_voter::former_members(node)).collect();
-    let status = home.status();
-    addresses.retain(|at| status.voters.values().chain(status.learners.values()).all(|one| one.peer_address != *at));
     let former = |peer_address: String| {
         let (host, port) = hostport::parse(&peer_address)?;
         let client_address = hostport::join(host, port.checked_sub(config::PEER_PORT_OFFSET)?);
         Some(SoughtServer { client_address, peer_address, member: None })
     };
-    addresses.into_iter().filter_map(former).collect()
+    sole_voter::former_members(node, &home.status()).into_iter().filter_map(former).collect()
 }

@@ -123,8 +123,9 @@ fn of_missing_replicas(node: &Service) -> Option<Problem> {
         ),
         None if control::awaits_initial_members(&node.control) => (
             "has no replicas, because its other initial-members have not joined".to_owned(),
-            "start them with an empty dir; if they may have later writes, first save those with `cairn-admin recover \
-             --dir DIR --output BACKUP`. If NODE is meant to run alone, restart it without initial-members",
+            "if they are running, ask them for the status first: they may have a master of their own. Otherwise start \
+             them with an empty dir; if they may have later writes, first save those with `cairn-admin recover --dir \
+             DIR --output BACKUP`. If NODE is meant to run alone, restart it without initial-members",
         ),
         None => return None,
     };

@@ -1,9 +1,9 @@
 //! The problems of a node that has met another node with other data at a member's address.
 
-use admin_api::Problem;
+use admin_api::{Problem, Warning};
 use control::{Rival, RivalRole};
 
-use super::problem;
+use super::{problem, warning};
 use crate::service::Service;
 
 pub(super) fn of_rival(node: &Service) -> Option<Problem> {
@@ -60,6 +60,20 @@ pub(super) fn of_rival(node: &Service) -> Option<Problem> {
     };
     let member = member.map(|id| id.to_string()).unwrap_or_default();
     Some(Problem { node: member, ..problem("leader", text, &advice) })
+}
+
+/// A recovered server cannot tell lost members from those that have kept running, so an operator must confirm the loss.
+pub(super) fn of_former_members(node: &Service) -> Option<Warning> {
+    let former = control::former_member_addresses(&node.control);
+    let advice = format!(
+        "make sure that no such shard runs, also on servers that have joined it since. Then start them with an empty dir and let them join, or run `cairn-admin remove {}`",
+        former.first()?
+    );
+    let text = format!(
+        "the shard was recovered without {}. If they have kept running, there is a second master",
+        former.join(" and ")
+    );
+    Some(warning("replicaof", text, &advice))
 }
 
 /// Two clusters claim one address, or this node is empty and waits for the cluster that has the data.

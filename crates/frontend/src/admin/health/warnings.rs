@@ -5,7 +5,7 @@ use std::sync::Arc;
 use admin_api::Warning;
 use shard::Replica;
 
-use super::{announced, certificate_seconds, long_script, sentinels, warning};
+use super::{announced, certificate_seconds, long_script, second_master, sentinels, warning};
 use crate::service::Service;
 
 /// A certificate with less time left causes a warning.
@@ -65,6 +65,8 @@ pub(in crate::admin) fn warnings(node: &Service) -> impl Iterator<Item = Warning
         let text = format!("a recovery may have lost acknowledged writes, which the backup {path} has");
         warning("dir", text, "restore it into a separate server, copy the keys that you need, and delete that folder")
     });
-    let others = [open, rotating, runaway, late, unnamed].into_iter().flatten().chain(announced::warnings(node));
+    let recovered = second_master::of_former_members(node);
+    let others =
+        [recovered, open, rotating, runaway, late, unnamed].into_iter().flatten().chain(announced::warnings(node));
     [expiring, unverified, unchecked].into_iter().flatten().chain(unsaved).chain(rescued).chain(others)
 }
