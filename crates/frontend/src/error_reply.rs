@@ -79,7 +79,7 @@ pub(crate) fn first_unavailable(replies: &[u8], results: &[Range<usize>]) -> Opt
 pub(crate) fn lost_at_restart(cause: &str) -> String {
     format!(
         "would have to restart, and could not: {cause}. Choose another server, or stop this one with SIGTERM, which \
-         saves its keys as rescued-TIME.rdb"
+         saves its keys as rescued-TIME-ID.rdb"
     )
 }
 

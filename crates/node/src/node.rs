@@ -380,6 +380,11 @@ impl Node {
         self.control.home().probe()
     }
 
+    /// The id of this node.
+    pub fn id(&self) -> NodeId {
+        self.control.id()
+    }
+
     /// Whether a check has found that the home replica differs, and whether it has fenced the replica.
     pub fn check_result(&self) -> (bool, bool) {
         let home = self.control.home();

@@ -349,10 +349,15 @@ fn nodes_that_have_all_lost_their_files_save_their_keys_when_they_stop_together(
     let (mut trio, _) = trio();
     let leader = trio.leader();
     assert_eq!(trio.nodes[leader].client().run("SET key precious"), Value::ok());
+    let nodes = Admin::of([&trio.nodes[leader]]).json("nodes");
+    let is_leader = |node: &&serde_json::Value| node["address"] == format!("127.0.0.1:{}", trio.nodes[leader].port);
+    let id = nodes.as_array().expect("a list").iter().find(is_leader).and_then(|node| node["id"].as_str());
+    let id = id.expect("the master's id");
     trio.nodes.iter().for_each(|server| remove_in_use(&data(server).join("journal")));
     trio.nodes.iter_mut().for_each(|server| server.process().signal(Signal::TERM));
     trio.nodes.iter_mut().for_each(|server| _ = server.process().end());
     assert!(has_rescued(&trio.nodes[leader], b"precious"));
+    assert!(trio.nodes[leader].process().output().contains(&format!("-{}.rdb", &id[..8])), "the name is unique");
 }
 
 #[test]

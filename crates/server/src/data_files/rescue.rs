@@ -35,10 +35,12 @@ impl<'a> Rescue<'a> {
         let cause = moved.or_else(|| node.lost_files())?;
         let folders = Path::new(dir).ancestors().take(2).map(Path::to_path_buf).chain(std::env::current_dir());
         let folders = folders.filter(|folder| folder.is_dir()).collect();
-        let (replicas, now_ms) = (node.replicas_with_data(), SystemClock.wall_ms());
+        let replicas = node.replicas_with_data();
+        // Nodes that stop together may write into the same folder.
+        let stem = format!("rescued-{}-{:.8}", SystemClock.wall_ms(), node.id().to_string());
         let name = |number: usize| match replicas.len() {
-            1 => format!("rescued-{now_ms}.rdb"),
-            _ => format!("rescued-{now_ms}-{number}.rdb"),
+            1 => format!("{stem}.rdb"),
+            _ => format!("{stem}-{number}.rdb"),
         };
         let copies = replicas.iter().cloned().zip((1..).map(name)).collect();
         Some(Self { node, cause, folders, copies })
