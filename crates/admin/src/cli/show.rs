@@ -16,8 +16,11 @@ pub(super) fn status(cluster: &Cluster) -> String {
         Some(worst) if worst.is_outage => "OUTAGE: some clients get errors",
         Some(_) => "AT RISK: clients are served, but something needs you",
     };
+    // A replica that has restarted may count no keys until it has a master.
+    let is_uncounted = |shard: &Shard| shard.slot_count > 0 && shard.leader.is_empty() && shard.keys == 0;
+    let uncounted = if cluster.shards.iter().any(is_uncounted) { ", and any in shards without a master" } else { "" };
     let summary = format!(
-        "{}: {} of {} nodes answer; shards: {}; keys: {}",
+        "{}: {} of {} nodes answer; shards: {}; keys: {}{uncounted}",
         cluster.mode,
         cluster.nodes.iter().filter(|node| node.answers).count(),
         cluster.nodes.len(),
