@@ -8,6 +8,7 @@ use crate::harness::server::{CAIRN, Process, answers, free_port};
 use crate::harness::{Directory, Server, Value, wait_for};
 use crate::operations::admin_cli::{Admin, port_of};
 use crate::operations::metrics::{metric, page};
+use crate::sentinel::promotion::await_reply;
 
 const KEYS: usize = 30;
 const DIRECTIVES: [&str; 4] =
@@ -176,6 +177,7 @@ fn the_survivor_of_a_recovery_does_not_start_beside_a_second_recovery() {
     wait_for("a node that answers", || answers(nodes.list[0].port).then_some(()));
     let admin = Admin::of(&nodes.list[..1]);
     admin.await_status(6, "`cairn-admin recover`");
+    admin.says("status", 6, "and any in shards without a master");
     wait_for("a second recovery", || (admin.run("recover --force").0 == 0).then_some(()));
     set_all(&nodes, &[0], "second");
     assert_refuses_to_start(&mut nodes.list[2], "belongs to another recovery");
@@ -197,6 +199,44 @@ fn the_survivor_of_a_recovery_does_not_start_once_the_lost_nodes_have_replaced_i
     assert_refuses_to_start(&mut nodes.list[2], "has removed this node");
     assert_eq!(count(&nodes, &[0, 1, 3], "continued"), KEYS);
     admin.await_well();
+}
+
+#[test]
+#[ignore = "slow"]
+fn two_sides_of_a_recovery_that_have_replaced_each_other_report_two_masters() {
+    let mut nodes = abandoned_recovery();
+    let replace = |nodes: &mut Nodes, at: usize, lost: usize| {
+        nodes.add();
+        let (admin, new) = (Admin::of([&nodes.list[at]]), nodes.list[nodes.list.len() - 1].port);
+        wait_for("a new node", || answers(new).then_some(()));
+        let line = format!("replace {} {}", address(nodes.list[lost].port), address(new));
+        wait_for("the replacement", || (admin.run(&line).0 == 0).then_some(()));
+        wait_for("its end", || (!admin.run("nodes").1.contains(&address(nodes.list[lost].port))).then_some(()));
+    };
+    nodes.list[..2].iter_mut().for_each(Server::relaunch);
+    set_all(&nodes, &[0, 1], "continued");
+    replace(&mut nodes, 0, 2);
+    let continued = Admin::of([&nodes.list[0]]);
+    continued.await_well();
+    [0, 1, 3].into_iter().for_each(|at| nodes.list[at].kill());
+    nodes.list[2].restart();
+    let recovered = Admin::of([&nodes.list[2]]);
+    (0..2).for_each(|lost| replace(&mut nodes, 2, lost));
+    recovered.await_well();
+
+    [0, 1, 3].into_iter().for_each(|at| nodes.list[at].relaunch());
+    for admin in [&continued, &recovered] {
+        admin.await_status(5, "both are masters, with different data");
+    }
+    assert_eq!(count(&nodes, &[0, 1, 3], "continued"), KEYS);
+    assert_eq!(count(&nodes, &[2, 4, 5], "abandoned"), KEYS);
+
+    // An unrelated server takes the address of a removed node.
+    [0, 1, 3].into_iter().for_each(|at| nodes.list[at].kill());
+    let unrelated = Server::launch(CAIRN, nodes.list[0].port, Directory::new(), Vec::new());
+    await_reply(unrelated.port, "SHARDJOIN LISTEN", "OK");
+    recovered.await_well();
+    assert_eq!(unrelated.client().run("SET key 1"), Value::ok());
 }
 
 /// The larger side keeps the metadata group, and recovers a shard. The smaller side keeps that shard.

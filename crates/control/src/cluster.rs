@@ -433,6 +433,9 @@ impl Cluster {
         overlay.prune(&topology);
         // Drop the announcements of forgotten nodes, so that a node that joins again does not count as stopping.
         self.stopping.lock().retain(|node, _| topology.node(*node).is_some());
+        if topology.is_recovered() {
+            self.recovery.removed.follow(self.addresses.all(), &topology);
+        }
         self.addresses.follow(&topology);
         let links = self.links(&topology, &overlay);
         let (view, replicas) = (View::new(&topology, &overlay), self.replicas.lock().clone());

@@ -122,7 +122,9 @@ pub use pubsub::outbox::Outboxes;
 pub use pubsub::packed::PackedMessages;
 pub use pubsub::requests::{DECLINED, ask_subscribers, other_members};
 pub use quarantine::acknowledged::Notes;
-pub use reconciler::{forbids_meeting, free_hidden_leader, hidden_leader_changes, request_leadership, reset};
+pub use reconciler::{
+    forbids_meeting, free_hidden_leader, hidden_leader_changes, other_history, request_leadership, reset,
+};
 pub use recovery::requests::{
     LocalCopy, compare_slots, failed_rescue, is_forgotten, local_copies, recover_metadata, rescued_copies,
 };

@@ -32,7 +32,7 @@
 //! - `hidden_leader` takes shards away from a node that is about to replace a lost one.
 //! - `recover_shard`, `missed_migrations` and `recover_meta` continue a group that has lost its majority, and `superseded`
 //!   takes its former replicas out of service. `lost_writes` saves them, and `superseded_meta` replaces that of the
-//!   metadata group.
+//!   metadata group. `other_history` looks for lost nodes that have continued on their own.
 
 mod bootstrap;
 mod capacity;
@@ -51,6 +51,7 @@ mod members;
 mod meta_leader;
 mod migration;
 mod missed_migrations;
+mod other_history;
 mod placement;
 mod recover_meta;
 mod recover_shard;
@@ -77,6 +78,8 @@ pub use leader_transfer::request_leadership;
 pub(crate) use leader_transfer::{answer_transfer, ask_for_transfer};
 pub(crate) use meet::answer as answer_joiner;
 pub use meet::forbids as forbids_meeting;
+pub(crate) use other_history::answer as answer_other_history;
+pub use other_history::other_history;
 pub(crate) use reset::is_member;
 pub use reset::reset;
 pub(crate) use start::run;

@@ -9,9 +9,11 @@
 //!
 //! Lost nodes that return together, and reach no other node, cannot learn of the recovery. If they continue on their own,
 //! the cluster may have two histories ([`forks`]). If one history gives way, the replicas that it had superseded are
-//! *reinstated* ([`marks`]).
+//! *reinstated* ([`marks`]). Histories that have removed each other's nodes only report that
+//! (`reconciler/other_history.rs`).
 
 pub(crate) mod forks;
 pub(crate) mod marks;
+pub(crate) mod removed_nodes;
 pub(crate) mod requests;
 pub(crate) mod state;

@@ -131,7 +131,7 @@ pub(crate) enum Request {
     /// What must my replica apply before it answers reads? Nodes up to version 0.3.0 refuse the request.
     ReadPoint { group: GroupId, replica: ReplicaId, advances_clock: bool },
     /// I am in this group at this client address, and one of its members was at your address. Do you lead another
-    /// group? Nodes up to version 0.3.0 refuse the request.
+    /// group, or belong to another history of this cluster? Nodes up to version 0.3.0 refuse the request.
     SecondMaster { group: GroupId, sender: String, leads: bool },
     /// My committed membership of this group has this index; see outdated_sole_voter.rs. Nodes up to version 0.3.0 refuse
     /// the request.

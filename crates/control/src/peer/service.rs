@@ -216,6 +216,9 @@ impl Peers {
             Some(Request::MissedChanges { group, users_version: known }) => missed_changes::answer(node, group, known),
             Some(Request::FreeMemory) => health::free_memory(node),
             Some(Request::Candidacy) => Answer::Candidacy(sentinels::own_candidacy(node)),
+            Some(Request::SecondMaster { group, sender, .. }) if node.cluster().is_some() => {
+                reconciler::answer_other_history(node, from, group, sender)
+            }
             Some(Request::SecondMaster { group, sender, leads }) => second_master::answer(node, group, sender, leads),
             Some(Request::SeekMember(survivor)) => survivors::answer(node, from, survivor),
             Some(Request::MayBootstrap) => survivors::answer_bootstrap(node),

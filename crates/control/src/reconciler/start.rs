@@ -6,7 +6,7 @@ use std::sync::Arc;
 use platform::{DynLogStore, tasks};
 
 use super::placement::reconcile_node;
-use super::{Reconciler, bootstrap, held, links, meet, recover_meta, reset, shard_status, superseded};
+use super::{Reconciler, bootstrap, held, links, meet, other_history, recover_meta, reset, shard_status, superseded};
 use crate::cluster::stored_topology;
 use crate::control_plane::ControlPlane;
 use crate::identity::single_process;
@@ -47,6 +47,7 @@ pub(crate) async fn run(node: Arc<ControlPlane>, log_store: DynLogStore, transpo
     tasks::spawn(links::watch(reconciler.clone()));
     tasks::spawn(superseded::watch(reconciler.clone()));
     tasks::spawn(shard_status::drop_unconfirmed_leaders(reconciler.clone()));
+    tasks::spawn(other_history::watch(reconciler.clone()));
     recover_meta::start(&reconciler);
     if node.process.member_index.is_some() {
         tasks::spawn(bootstrap::run(reconciler.clone()));

@@ -10,6 +10,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use topology::{Group, LoggedSlots, NodeId, Topology};
 
 use super::marks::SupersededMarks;
+use super::removed_nodes::RemovedNodes;
 use crate::not_done::NotDone;
 
 /// How many contacts a node remembers.
@@ -21,6 +22,7 @@ pub(crate) type MetaRequest = (Vec<LoggedSlots>, oneshot::Sender<Result<u64, Not
 /// The recovery state of a node of a cluster.
 pub(crate) struct RecoveryState {
     pub(crate) marks: SupersededMarks,
+    pub(crate) removed: RemovedNodes,
     /// The last topology that the node had, for the time in which its metadata group is not open.
     pub(crate) last_topology: Mutex<Option<Arc<Topology>>>,
     /// The peer addresses that the node can ask while no topology lists it, the newest last.
@@ -40,6 +42,7 @@ impl RecoveryState {
         let (meta_requests, waiting) = mpsc::channel(1);
         Self {
             marks: SupersededMarks::default(),
+            removed: RemovedNodes::default(),
             last_topology: Mutex::default(),
             contacts: Mutex::default(),
             check_now: Notify::new(),

@@ -36,8 +36,8 @@ pub(super) fn of_rival(node: &Service) -> Option<Problem> {
         (true, RivalRole::Master) => (
             format!("and {address} are both masters, with different data"),
             match is_listed {
-                true => "compare their keys. Stop all servers of the wrong shard, and start them with an empty dir: they copy the data of the other",
-                false => "compare their keys. The one that you send REPLICAOF with the address of the other DISCARDS its data",
+                true => "compare their keys, and save the wrong shard with `cairn-admin backup`. Then stop all its servers, and start them with an empty dir: they copy the data of the other",
+                false => "compare their keys, and save the wrong one with `cairn-admin backup`. The one that you send REPLICAOF with the address of the other DISCARDS its data",
             }
             .to_owned(),
         ),
@@ -76,7 +76,7 @@ pub(super) fn of_former_members(node: &Service) -> Option<Warning> {
     Some(warning("replicaof", text, &advice))
 }
 
-/// Two clusters claim one address, or this node is empty and waits for the cluster that has the data.
+/// Two clusters claim one address or have one origin, or this node is empty and waits for the cluster that has the data.
 pub(super) fn of_other_cluster(node: &Service) -> Option<Problem> {
     let cluster = node.control.cluster()?;
     let displaced = cluster.displaced_members();
@@ -90,6 +90,11 @@ pub(super) fn of_other_cluster(node: &Service) -> Option<Problem> {
             format!(
                 "if the clusters are unrelated, move NODE, or run `cairn-admin remove NODE` against {survivor}. If this one has formed by mistake, back it up, stop all its nodes, and start them with an empty dir"
             ),
+        )
+    } else if let Some(rival) = control::other_history(&node.control) {
+        (
+            format!("and {rival} are in two clusters that a recovery has split: both are masters, with different data"),
+            "compare their keys, and save the cluster that you give up with `cairn-admin backup`. Then stop all its nodes, and start them only with an empty dir".to_owned(),
         )
     } else if !displaced.is_empty() {
         (
