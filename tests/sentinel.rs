@@ -258,12 +258,23 @@ fn the_status_and_ckquorum_see_a_failing_vote_and_a_fenced_replica() {
     admin.await_status(6, "has no master");
 
     // Only the voting Sentinel has the right data now.
+    let fenced = format!("127.0.0.1:{}", all.servers[1].port);
+    admin.await_status(6, &format!("start an empty one with `replicaof` set to {fenced}"));
+    admin.says(&format!("resync {fenced} --force"), 1, "needs a master first");
     std::fs::remove_dir_all(all.servers[0].directory().join("data")).expect("the server has created it");
     let replica = format!("replicaof 127.0.0.1 {}\n", all.servers[1].port);
     std::fs::write(all.servers[0].directory().join(FILE), replica).expect("the test's directory is writable");
     all.servers[0].relaunch();
     assert_eq!(promotion::await_increment(all.servers[0].port), 1);
     assert_eq!(all.servers[0].client().run("GET order"), Value::bulk("paid"));
+
+    wait_for("a resync", || (admin.run(&format!("resync {fenced}")).0 == 0).then_some(()));
+    let removal = wait_for("the advice", || {
+        let status = admin.run("status").1;
+        Some(status.split_once("to do: run `cairn-admin ")?.1.split_once('`')?.0.to_owned())
+    });
+    admin.does(&removal);
+    admin.await_status(0, "3 of 3 nodes answer");
 }
 
 fn lose_master(all: &mut Classic) {

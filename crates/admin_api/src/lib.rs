@@ -144,6 +144,11 @@ impl Cluster {
         }
     }
 
+    /// Whether the vote of a Sentinel leads this shard, which then has no master.
+    pub fn is_led_by_sentinel(&self, shard: &Shard) -> bool {
+        self.nodes.iter().any(|node| node.role == "voter" && node.address == shard.leader)
+    }
+
     /// The operation with this id prefix.
     ///
     /// # Errors

@@ -296,6 +296,12 @@ fn may_form_lost_majority(cluster: &Cluster) -> bool {
     is_recovered && cluster.nodes.iter().filter(|node| !node.answers).count() > 1
 }
 
+/// Outside of a cluster: whether a server with another id has joined at the address of this silent one.
+fn has_successor(cluster: &Cluster, node: &Node) -> bool {
+    let is_successor = |other: &Node| other.answers && other.address == node.address && other.role != "voter";
+    cluster.mode != "cluster" && cluster.nodes.iter().any(is_successor)
+}
+
 fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
     let address = &node.address;
     if !node.answers {
@@ -305,6 +311,10 @@ fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
             return None;
         }
         let needs_recovery = cluster.groups().any(|group| cluster.has_lost_majority(group));
+        if !needs_recovery && has_successor(cluster, node) {
+            let advice = format!("run `cairn-admin remove {}`", short_id(&node.id));
+            return Some(warning("member", format!("the former server at {address} is still a member"), &advice));
+        }
         let advice = match &*cluster.mode {
             "cluster" if needs_recovery => "start it; if it is lost: replace it after `cairn-admin recover`".to_owned(),
             "cluster" if may_form_lost_majority(cluster) => format!(
@@ -314,6 +324,9 @@ fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
             "cluster" => format!("start it; if it is lost: `cairn-admin replace {} NEW-HOST:PORT`", short_id(&node.id)),
             _ if node.role == "voter" && needs_recovery => "start that Sentinel".to_owned(),
             _ if node.role == "voter" => "start that Sentinel; if another one runs, it takes over the vote".to_owned(),
+            _ if cluster.shards.iter().any(|shard| cluster.is_led_by_sentinel(shard)) => {
+                "start it; if its disk is lost, follow the advice for the shard".to_owned()
+            }
             _ => format!(
                 "start it; if its disk is lost, wait until another server is the master. Then run `cairn-admin replace {address} NEW-HOST:PORT`, or start it with an empty dir. Unless initial-members lists both, give it `replicaof` with that master in place of initial-members"
             ),
@@ -373,12 +386,16 @@ fn of_shard(cluster: &Cluster, shard: &Shard) -> Option<Problem> {
             "wait a second; then check the network between its nodes",
         ));
     }
-    if cluster.nodes.iter().any(|node| node.role == "voter" && node.address == shard.leader) {
-        let advice = "start the missing servers: the running replicas differ or have priority 0";
+    if cluster.is_led_by_sentinel(shard) {
+        let running = cluster.nodes.iter().find(|node| node.answers && node.role != "voter");
+        let advice = format!(
+            "start the missing servers: the running replicas differ or have priority 0. If those servers are lost, start an empty one with `replicaof` set to {}, and without initial-members: it gets the Sentinel's copy, and takes over",
+            running.map_or("a replica", |replica| &replica.address)
+        );
         return Some(outage(
             "leader",
             format!("{name} has no master, because only the vote of a Sentinel leads it"),
-            advice,
+            &advice,
         ));
     }
     let is_stuck = |voter: &Replica| {

@@ -120,7 +120,12 @@ pub(crate) async fn resync(node: &Service, request: NodeRequest) -> CallResult {
         };
         return Err(ErrorLine::err(format!("No other node is the master of {}: {advice}", shard.name())));
     }
-    if let Some(reason) = admin_api::needed_for_majority(&cluster, named).first().filter(|_| !request.force) {
+    let needed = admin_api::needed_for_majority(&cluster, named);
+    // Without this node's vote the Sentinel could not pass its copy on, so `--force` would prolong the outage.
+    if !needed.is_empty() && shards.iter().any(|shard| cluster.is_led_by_sentinel(shard)) {
+        return Err("ERR The shard needs a master first: `cairn-admin status` says what to do".into());
+    }
+    if let Some(reason) = needed.first().filter(|_| !request.force) {
         return Err(ErrorLine::err(format!("{} has to restart, and {reason}. Wait, or use --force", named.address)));
     }
     let names: Vec<String> = shards.iter().map(|shard| shard.name()).collect();
