@@ -235,7 +235,7 @@ impl Operator {
             None => (cluster.nodes.iter().find(|node| node.answers && node.address == cluster.answered_by))
                 .ok_or_else(|| Status::unavailable(format!("{} is too busy to report", cluster.answered_by)))?,
         };
-        let reasons = admin_api::needed_for_majority(cluster, node);
+        let reasons = admin_api::reasons_not_to_stop(cluster, node);
         let result = serde_json::json!({ "node": node.address, "ok": reasons.is_empty(), "reasons": reasons });
         self.print(&result, |_| match &reasons[..] {
             [] => format!("OK: {} may stop{}", node.address, show::notes_on(node)),

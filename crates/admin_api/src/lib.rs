@@ -33,7 +33,9 @@ pub use events::events;
 pub use generated::*;
 pub use growth::Growth;
 pub use history::History;
-pub use problems::{is_catching_up, missing_redundancy, needed_for_majority, problems, voter_with_full_disk};
+pub use problems::{
+    is_catching_up, missing_redundancy, needed_for_majority, problems, reasons_not_to_stop, voter_with_full_disk,
+};
 pub use recovery::Continuation;
 pub use warnings::{CHECK_DIRECTIVE, warnings};
 

@@ -79,6 +79,22 @@ pub fn is_catching_up(cluster: &Cluster) -> bool {
     replicas.any(|replica| cluster.answers(&replica.node) && !replica.is_up_to_date())
 }
 
+/// Why this node should keep running: [`needed_for_majority`], and each copy that may be the only right one while its
+/// files are failing. The advice for such files is an empty directory.
+pub fn reasons_not_to_stop(cluster: &Cluster, node: &Node) -> Vec<String> {
+    let has_disk_problem = node.process.iter().flat_map(|process| &process.problems).any(|own| own.topic == "disk");
+    let is_endangered = |copy: &Replica| {
+        copy.node == node.id && copy.differs && copy.is_disputed && (has_disk_problem || !copy.log_error.is_empty())
+    };
+    let endangered = cluster.shards.iter().filter(|shard| shard.replicas.iter().any(is_endangered)).map(|shard| {
+        format!(
+            "its copy of {} differs, and may be the only right one. If no other reason is listed, stop it with SIGTERM, and move its dir aside: DO NOT empty it. If files were damaged or lost, its log names the RDB file with its keys",
+            shard.name()
+        )
+    });
+    needed_for_majority(cluster, node).into_iter().chain(endangered).collect()
+}
+
 /// Names each group that has a majority now, and would lose it without this node. Also names each group whose
 /// majority may be running out of sight with this node: a network partition looks the same as stopped nodes. And
 /// each shard whose settings need this node for writes, or whose other copies all differ or are lost.

@@ -4,9 +4,11 @@ use std::fs::{self};
 
 use rustix::process::Signal;
 
+use super::files::has_rescued;
 use super::{alone, data, files_in, snapshot, trio};
 use crate::harness::nodes::{Nodes, address};
 use crate::harness::server::free_port;
+use crate::harness::trio::Trio;
 use crate::harness::{Value, wait_for};
 use crate::operations::admin_cli::{Admin, port_of};
 use crate::operations::metrics::page;
@@ -220,14 +222,10 @@ fn writing_the_keys_again_ends_a_dispute_in_favour_of_the_master() {
     admin.await_well();
 }
 
-#[test]
-fn a_copy_of_a_wrong_master_fences_nobody_not_even_after_a_restart() {
-    let (mut trio, admin) = trio();
+/// Changes the key `order` on the master only, and gives `copy` a snapshot with that value.
+fn copy_wrong_master(trio: &mut Trio, admin: &Admin, copy: usize) {
     let leader = trio.leader();
-    let [copy, correct] = trio.others(leader)[..] else { panic!("three nodes") };
     let mut client = trio.nodes[leader].client();
-    assert_eq!(client.run("SET order paid"), Value::ok());
-    admin.says("check", 0, "copies: 3");
     assert_eq!(client.run("DEBUG SET-LOCAL order open"), Value::ok());
     // While the leader still has its whole log, a fresh replica replays that instead.
     wait_for("a copy of the snapshot", || {
@@ -240,6 +238,17 @@ fn a_copy_of_a_wrong_master_fences_nobody_not_even_after_a_restart() {
         admin.await_well();
         (trio.nodes[copy].client().run("GET order").text() == "open").then_some(())
     });
+}
+
+#[test]
+fn a_copy_of_a_wrong_master_fences_nobody_not_even_after_a_restart() {
+    let (mut trio, admin) = trio();
+    let leader = trio.leader();
+    let [copy, correct] = trio.others(leader)[..] else { panic!("three nodes") };
+    let mut client = trio.nodes[leader].client();
+    assert_eq!(client.run("SET order paid"), Value::ok());
+    admin.says("check", 0, "copies: 3");
+    copy_wrong_master(&mut trio, &admin, copy);
     trio.nodes[copy].kill();
     trio.nodes[copy].restart();
     admin.await_well();
@@ -260,6 +269,28 @@ fn a_copy_of_a_wrong_master_fences_nobody_not_even_after_a_restart() {
     wait_for("a failover", || (admin.run(&format!("failover --to {name}")).0 == 0).then_some(()));
     assert_eq!(trio.write_somewhere(&[correct, copy], &[b"SET", b"last", b"2"]).0, correct);
     assert_eq!(trio.nodes[correct].client().run("GET order").text(), "paid");
+}
+
+#[test]
+fn a_copy_that_may_be_the_only_right_one_is_kept_when_its_files_are_damaged() {
+    let (mut trio, admin) = trio();
+    let leader = trio.leader();
+    let [copy, correct] = trio.others(leader)[..] else { panic!("three nodes") };
+    assert_eq!(trio.nodes[leader].client().run("SET order precious"), Value::ok());
+    admin.says("check", 0, "copies: 3");
+    copy_wrong_master(&mut trio, &admin, copy);
+    admin.says("check", 5, "differs");
+    admin.await_status(5, "the master may be wrong");
+    let stop = format!("ok-to-stop {}", address(trio.nodes[correct].port));
+    wait_for("the permission to restart it", || (admin.run(&stop).0 == 0).then_some(()));
+
+    let server = &mut trio.nodes[correct];
+    fs::write(data(server).join("raft/db"), "").unwrap();
+    admin.await_status(5, "could not start again");
+    admin.says(&stop, 5, "move its dir aside");
+    server.process().signal(Signal::TERM);
+    server.process().end();
+    assert!(has_rescued(server, b"precious"));
 }
 
 #[test]

@@ -337,7 +337,7 @@ fn no_advice_discards_a_last_copy_that_is_only_in_memory() {
     assert!(has_rescued(server, b"precious"));
 }
 
-fn has_rescued(server: &Server, value: &[u8]) -> bool {
+pub(super) fn has_rescued(server: &Server, value: &[u8]) -> bool {
     let is_rescued =
         |path: &PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("rescued-"));
     let rescued = files_in(data(server)).into_iter().find(is_rescued).expect("the rescued file");
