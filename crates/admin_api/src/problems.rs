@@ -79,8 +79,8 @@ pub fn is_catching_up(cluster: &Cluster) -> bool {
     replicas.any(|replica| cluster.answers(&replica.node) && !replica.is_up_to_date())
 }
 
-/// Why this node should keep running: [`needed_for_majority`], and each copy that may be the only right one while its
-/// files are failing. The advice for such files is an empty directory.
+/// Why this node should keep running. Adds to [`needed_for_majority`] each disputed copy on a failing disk: the status
+/// advises emptying such a directory, but the copy may be the only right one.
 pub fn reasons_not_to_stop(cluster: &Cluster, node: &Node) -> Vec<String> {
     let has_disk_problem = node.process.iter().flat_map(|process| &process.problems).any(|own| own.topic == "disk");
     let is_endangered = |copy: &Replica| {

@@ -9,7 +9,7 @@
 //!
 //! Lost nodes that return together, and reach no other node, cannot learn of the recovery. If they continue on their own,
 //! the cluster may have two histories ([`forks`]). If one history gives way, the replicas that it had superseded are
-//! *reinstated* ([`marks`]). Histories that have removed each other's nodes only report that
+//! *reinstated* ([`marks`]). If each history has removed the other's nodes, both continue and report the split
 //! (`reconciler/other_history.rs`).
 
 pub(crate) mod forks;

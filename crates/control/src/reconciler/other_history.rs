@@ -1,8 +1,8 @@
 //! Finds a history of a recovered cluster that shares no member with this one.
 //!
 //! The lost nodes may only have been cut off. Once both sides have replaced each other's nodes, no member asks a node of
-//! the other side (`recovery/forks.rs`). So the metadata voters of a recovered cluster keep asking the nodes that it has
-//! removed: those that they have seen leave since their start, and those in `initial-members`.
+//! the other side (`recovery/forks.rs`). So each metadata voter of a recovered cluster keeps asking the removed nodes.
+//! It knows those that were removed since its start, and those in `initial-members`.
 //!
 //! An operator has declared each side lost, so no node can tell which one is right. Both keep serving, and report the
 //! other.

@@ -77,8 +77,8 @@ pub(super) async fn maybe_replace_meta(reconciler: &Reconciler, former: Identity
     }
 }
 
-/// Replaces the local replica by one of the recovery that `members` belong to, if one of them leads. That leader must
-/// first forget what a replica with this id has acknowledged.
+/// Joins the recovery of `members` with an empty replica. Their leader must first forget what a replica with this id has
+/// acknowledged, so nothing happens while none of them leads.
 async fn switch(
     reconciler: &Reconciler,
     identity: Identity,

@@ -76,7 +76,8 @@ pub(super) fn of_former_members(node: &Service) -> Option<Warning> {
     Some(warning("replicaof", text, &advice))
 }
 
-/// Two clusters claim one address or have one origin, or this node is empty and waits for the cluster that has the data.
+/// Two clusters claim one address, or a recovery has split this cluster. Or this node is empty, and waits for the cluster
+/// that has the data.
 pub(super) fn of_other_cluster(node: &Service) -> Option<Problem> {
     let cluster = node.control.cluster()?;
     let displaced = cluster.displaced_members();
